@@ -14,6 +14,7 @@ mod control;
 mod delta;
 mod features;
 pub mod healing;
+mod history;
 mod image;
 pub mod operations;
 mod quotas;

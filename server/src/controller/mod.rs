@@ -132,7 +132,11 @@ impl<S: ShardSys> Controller<S> {
         });
         let first = Proposal { is_atomic: true, may_use_reserve: true };
         let bootstrap = |this: &Self| {
-            let records = this.on_proposed(|it| activation_records(it.image, quorum.formatted().as_ref(), it.config));
+            let records = this.on_proposed(|it| {
+                let mut records = activation_records(it.image, quorum.formatted().as_ref(), it.config);
+                records.extend(it.image.history_record(incarnation.id));
+                records
+            });
             job(|_, _| (records, ()))
         };
         controller.commit(first, Precedence::AtOnce, &bootstrap).await?;

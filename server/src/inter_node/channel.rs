@@ -151,6 +151,11 @@ impl<S: Sys> Channel<S> {
         Self { progress: Some(progress), ..self }
     }
 
+    /// Names the sender of the following requests.
+    pub(crate) fn set_client_id(&mut self, client_id: KafkaString) {
+        self.client_id = client_id;
+    }
+
     /// Logs in by SASL, if there are credentials.
     async fn log_in(&mut self) -> io::Result<()> {
         let Some(credentials) = &self.credentials else { return Ok(()) };

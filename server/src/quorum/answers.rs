@@ -5,19 +5,24 @@
 use bytes::Bytes;
 use corelane_control::quorum::{FetchPlan, SnapshotPlan};
 use corelane_core::limits::METADATA_FETCH_WAIT_MS_MAX;
-use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::fetch_response::PartitionData;
 use corelane_core::protocol::messages::{
     BeginQuorumEpochRequest, BeginQuorumEpochResponse, DescribeQuorumRequest, DescribeQuorumResponse,
     EndQuorumEpochRequest, EndQuorumEpochResponse, FetchRequest, FetchResponse, FetchSnapshotRequest,
     FetchSnapshotResponse, UpdateRaftVoterRequest, UpdateRaftVoterResponse, VoteRequest, VoteResponse,
 };
+use corelane_core::protocol::{ApiKey, ErrorCode};
 
 use super::Quorum;
 use crate::shard::ShardSys;
 use crate::task_sync::first_of;
 
 impl<S: ShardSys> Quorum<S> {
+    /// Refuses a replica of another cluster with the same cluster id.
+    pub(crate) fn check_history(&self, api: ApiKey, client_id: &str) -> Result<(), ErrorCode> {
+        self.replica().check_history(api, client_id)
+    }
+
     /// Answers a Fetch. It waits for records if there are none.
     pub(crate) async fn fetch(&self, request: FetchRequest, version: i16, listener: usize) -> FetchResponse {
         self.note_fetch(&request);

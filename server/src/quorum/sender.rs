@@ -128,6 +128,7 @@ impl<S: ShardSys> Quorum<S> {
 
     async fn exchange(&self, Outbound { to, timeout_ms, request, .. }: &Outbound) -> io::Result<QuorumResponse> {
         let call = async |mut channel: Channel<S>| {
+            channel.set_client_id(self.replica().client_id().into());
             let response = within(&self.shard.sys, *timeout_ms, call(&mut channel, request)).await?;
             self.peers.keep(to, channel);
             io::Result::Ok(response)

@@ -23,7 +23,7 @@ pub(super) struct FalseLeader {
     pub(super) state_before: Option<(LeaderEpoch, QuorumState)>,
     /// An observer has no vote. It ends at this time, unless it has found another leader.
     give_up: Option<(Monotonic, QuorumFault)>,
-    /// The controllers that have answered with another cluster id since the last commit.
+    /// The controllers that have answered with another cluster id or history since the last commit.
     of_other_cluster: BTreeSet<Address>,
 }
 
@@ -45,6 +45,16 @@ impl FalseLeader {
         self.of_other_cluster.clear();
     }
 
+    /// Returns the number of such controllers.
+    pub(super) fn note_other_cluster(&mut self, controller: &Address) -> usize {
+        self.of_other_cluster.insert(controller.clone());
+        self.of_other_cluster.len()
+    }
+
+    pub(super) fn give_up_later(&mut self, now: Monotonic, fault: QuorumFault) {
+        self.give_up.get_or_insert((now.plus_ms(FALSE_LEADER_WAIT_MS_MAX), fault));
+    }
+
     pub(super) fn deadline(&self) -> Option<Monotonic> {
         self.give_up.as_ref().map(|(at, _)| *at)
     }
@@ -57,8 +67,7 @@ impl FalseLeader {
 impl Replica {
     /// A broker ends once most controllers have another cluster id. A single one may have been formatted again.
     pub(super) fn note_other_cluster(&mut self, from: &Address) {
-        self.false_leader.of_other_cluster.insert(from.clone());
-        let is_majority = 2 * self.false_leader.of_other_cluster.len() > self.known_controllers().len();
+        let is_majority = 2 * self.false_leader.note_other_cluster(from) > self.known_controllers().len();
         // The address of a former voter may serve another cluster by now.
         if is_majority && self.config.bootstrap_servers.contains(from) {
             self.fault = Some(QuorumFault::OtherCluster(self.config.node.cluster_id.clone()));
@@ -68,14 +77,13 @@ impl Replica {
     /// The leader of this epoch lacks committed records.
     pub(super) fn reject_leader(&mut self, leader: NodeId, loss: QuorumFault) -> Trouble {
         let epoch = self.state.epoch;
-        let has_other_voters = self.voters().len().max(self.voter_addresses().len()) > 1;
-        if !has_other_voters || self.false_leader.elected == Some((leader, epoch)) {
+        if !self.has_several_voters() || self.false_leader.elected == Some((leader, epoch)) {
             self.fault = Some(loss);
             return Trouble::Mismatch;
         }
         self.false_leader.ignored = Some((leader, epoch));
         if !self.is_among(self.voters()) {
-            self.false_leader.give_up.get_or_insert((self.now.plus_ms(FALSE_LEADER_WAIT_MS_MAX), loss));
+            self.false_leader.give_up_later(self.now, loss);
         }
         // The true leader may have an earlier epoch. A broker has promised nothing, so it can go back.
         if !self.config.is_controller {

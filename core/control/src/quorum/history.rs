@@ -25,7 +25,7 @@ impl Replica {
     pub(super) fn batch_to_compare(&self) -> Option<BatchHeader> {
         let has_passed = self.state.leader.is_some_and(|id| self.history.passed == Some((id, self.state.epoch)));
         // Static voters are in the settings, which a restore does not take back. Offset 0 asks for a snapshot.
-        self.log.last_header().filter(|last| !has_passed && self.voters().len() > 1 && last.base_offset() > Offset(0))
+        self.log.last_header().filter(|last| !has_passed && self.has_several_voters() && last.base_offset() > Offset(0))
     }
 
     /// Takes the leader's version of this replica's `last` batch off the `records`. Returns false if it has sent none,

@@ -21,6 +21,7 @@
 //! | `log` | the uncommitted batches and the committed image |
 //! | `start` | decides whether a node that starts is the only voter |
 //! | `false_leader` | passes over a leader that lacks committed records |
+//! | `other_history` | refuses the replicas of another cluster with the same cluster id |
 //! | `other_quorum` | stops an only voter that has forgotten the others, and shields a recovered one |
 //! | `moved_voters` | finds voters at new addresses without a leader |
 //! | `invariants` | assertions about the replica's own state |
@@ -38,6 +39,7 @@ mod invariants;
 mod leader;
 mod log;
 mod moved_voters;
+mod other_history;
 mod other_quorum;
 mod progress;
 mod publication;
@@ -139,6 +141,13 @@ pub enum QuorumFault {
          `corelane cluster describe` prints"
     )]
     OtherCluster(KafkaString),
+    #[error(
+        "the controllers lack committed records: their cluster has the same id as this directory's, and another \
+         history. Either this directory is from an earlier or another installation, or the controllers were formatted \
+         again. Keep this directory. If the controllers have the right topics, start this node on its own directory or \
+         on a new one. Otherwise start the controllers on their earlier directories"
+    )]
+    OtherHistory,
     #[error(
         "node.id={0} is the id of a controller of this cluster; give this broker an id that no other node has, and \
          format its data directory again"

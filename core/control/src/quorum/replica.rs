@@ -405,6 +405,10 @@ impl Replica {
         self.reachable_voters().map(|(voter, address)| (voter.id, address)).chain(registered).collect()
     }
 
+    pub(super) fn has_several_voters(&self) -> bool {
+        self.voters().len() > 1 || self.voter_addresses().len() > 1
+    }
+
     pub(super) fn random_below(&mut self, end: u64) -> u64 {
         // Knuth's linear congruential generator. Its upper bits are good enough for a timeout.
         self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

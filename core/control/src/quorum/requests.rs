@@ -14,6 +14,7 @@ use corelane_core::protocol::messages::{
     UpdateRaftVoterResponse, VoteRequest, VoteResponse,
 };
 
+use super::other_history::OTHER_HISTORY;
 use super::other_quorum::OTHER_QUORUM;
 use super::replica::Role;
 use super::{Address, Replica};
@@ -65,6 +66,11 @@ pub enum Trouble {
     #[error("this controller belongs to another cluster; compare cluster.id in meta.properties")]
     OtherCluster,
     #[error(
+        "this controller has the same cluster id and another history: its directory or this node's is from another \
+         installation, or was formatted again"
+    )]
+    OtherHistory,
+    #[error(
         "this controller does not count this node among its voters. If it was restored, formatted again or recovered \
          by mistake, replace it. If it was recovered on purpose, reset this node (docs/operate/cluster.md, \"Recover \
          when a majority is gone for good\")"
@@ -102,6 +108,7 @@ impl Trouble {
             | ErrorCode::UNKNOWN_LEADER_EPOCH
             | ErrorCode::BROKER_NOT_AVAILABLE => Err(Self::NotLeader),
             ErrorCode::INCONSISTENT_CLUSTER_ID => Err(Self::OtherCluster),
+            OTHER_HISTORY => Err(Self::OtherHistory),
             OTHER_QUORUM => Err(Self::OtherQuorum),
             error => Err(Self::Error(error)),
         }
@@ -185,6 +192,9 @@ impl Replica {
             (None, Purpose::Fetch) => Err(self.fetch_failed(&lane.1)),
             _ => Err(Trouble::Unanswered),
         };
+        if outcome == Err(Trouble::OtherHistory) {
+            self.note_other_history(&lane.1);
+        }
         if outcome.is_ok() {
             self.requests.backoffs.remove(&lane);
         } else if self.role_changes == role_changes {

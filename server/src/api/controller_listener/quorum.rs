@@ -21,7 +21,7 @@ use crate::shard::ShardSys;
 
 pub(in crate::api) async fn fetch<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: FetchRequest = request.decode()?;
-    if let Err(code) = check_node(services, request) {
+    if let Err(code) = check_replica(services, request) {
         return refuse::<S, FetchRequest>(request, code);
     }
     if write_reports::is_report(&body) {
@@ -37,7 +37,7 @@ pub(in crate::api) async fn fetch<S: ShardSys>(services: &Services<S>, request: 
 
 pub(in crate::api) async fn fetch_snapshot<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: FetchSnapshotRequest = request.decode()?;
-    if let Err(code) = check_node(services, request) {
+    if let Err(code) = check_replica(services, request) {
         return refuse::<S, FetchSnapshotRequest>(request, code);
     }
     request.respond(&services.control().quorum.fetch_snapshot(body, request.version, request.origin.listener).await)
@@ -45,7 +45,7 @@ pub(in crate::api) async fn fetch_snapshot<S: ShardSys>(services: &Services<S>, 
 
 pub(in crate::api) async fn vote<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: VoteRequest = request.decode()?;
-    if let Err(code) = check_node(services, request) {
+    if let Err(code) = check_replica(services, request) {
         return refuse::<S, VoteRequest>(request, code);
     }
     request.respond(&services.control().quorum.vote(&body, request.version, request.origin.listener).await)
@@ -89,6 +89,11 @@ pub(in crate::api) async fn remove_voter<S: ShardSys>(services: &Services<S>, re
     request.respond(&RemoveRaftVoterResponse { error_code, error_message, ..Default::default() })
 }
 
+fn check_replica<S: ShardSys>(services: &Services<S>, request: &Request) -> Result<(), ErrorCode> {
+    check_node(services, request)?;
+    services.control().quorum.check_history(request.key, request.client_id.as_deref().unwrap_or_default())
+}
+
 fn outcome(changed: Result<(), ApiError>) -> (ErrorCode, Option<KafkaString>) {
     changed.map_or_else(|error| (error.code, Some(error.message.into())), |()| (ErrorCode::NONE, None))
 }
@@ -100,7 +105,7 @@ fn answer_node<S: ShardSys, R: RequestMessage>(
     answer: fn(&Quorum<S>, &R, i16, usize) -> R::Response,
 ) -> HandlerResult<S> {
     let body: R = request.decode()?;
-    if let Err(code) = check_node(services, request) {
+    if let Err(code) = check_replica(services, request) {
         return refuse::<S, R>(request, code);
     }
     request.respond(&answer(&services.control().quorum, &body, request.version, request.origin.listener))

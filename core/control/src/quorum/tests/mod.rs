@@ -3,6 +3,7 @@
 mod confused;
 mod elections;
 mod follower;
+mod histories;
 mod leader;
 mod nodes;
 mod voter_changes;

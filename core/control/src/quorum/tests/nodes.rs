@@ -9,10 +9,10 @@ use corelane_core::metadata::{
     METADATA_VERSION, RecoveredMetadata, Replay, SnapshotFile, encode_snapshot, voters_snapshot,
 };
 use corelane_core::protocol::messages::{
-    AddRaftVoterResponse, FetchRequest, FetchResponse, FetchSnapshotRequest, FetchSnapshotResponse,
-    RemoveRaftVoterResponse,
+    AddRaftVoterResponse, BeginQuorumEpochResponse, FetchRequest, FetchResponse, FetchSnapshotRequest,
+    FetchSnapshotResponse, RemoveRaftVoterResponse, VoteResponse,
 };
-use corelane_core::protocol::{ApiError, ErrorCode};
+use corelane_core::protocol::{ApiError, ApiKey, ErrorCode};
 use corelane_core::record::Batch;
 
 use super::*;
@@ -158,6 +158,24 @@ impl Node {
         }
     }
 
+    /// The answer to a replica of another history.
+    fn refusal(&self, request: &QuorumRequest, client_id: &str) -> Option<QuorumResponse> {
+        let error_of = |api| self.replica.check_history(api, client_id).err();
+        Some(match request {
+            QuorumRequest::Fetch(_) => {
+                QuorumResponse::Fetch(FetchResponse { error_code: error_of(ApiKey::Fetch)?, ..Default::default() })
+            }
+            QuorumRequest::Vote(_) => {
+                QuorumResponse::Vote(VoteResponse { error_code: error_of(ApiKey::Vote)?, ..Default::default() })
+            }
+            QuorumRequest::BeginEpoch(_) => {
+                let error_code = error_of(ApiKey::BeginQuorumEpoch)?;
+                QuorumResponse::BeginEpoch(BeginQuorumEpochResponse { error_code, ..Default::default() })
+            }
+            _ => return None,
+        })
+    }
+
     fn serve(&mut self, request: &QuorumRequest, listener: &str) -> QuorumResponse {
         let code = |changed: Result<Offset, ApiError>| changed.map_or_else(|error| error.code, |_| ErrorCode::NONE);
         match request {
@@ -248,13 +266,15 @@ impl Nodes {
         let node = self.get(id);
         node.replica.run_timers();
         node.write();
+        let client_id = node.replica.client_id();
         for Outbound { id: request_id, to, request, .. } in
             Vec::from_iter(std::iter::from_fn(|| node.replica.next_request()))
         {
             let peer: u8 = to.host[1..].parse().unwrap();
             let is_reached = !self.isolated.contains(&id) && !self.isolated.contains(&peer);
             let response = self.nodes.get_mut(&peer).filter(|_| is_reached).map(|peer| {
-                let response = peer.serve(&request, if to.port == 1 { "FIRST" } else { "SECOND" });
+                let listener = if to.port == 1 { "FIRST" } else { "SECOND" };
+                let response = peer.refusal(&request, &client_id).unwrap_or_else(|| peer.serve(&request, listener));
                 peer.write();
                 response
             });
