@@ -1,5 +1,6 @@
 """As much of S3 as tiered storage uses, on loopback and in memory. It checks signatures, and fails when told to."""
 
+import base64
 import contextlib
 import hashlib
 import hmac
@@ -10,7 +11,7 @@ import threading
 import time
 import uuid
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl, quote, unquote
 from xml.sax.saxutils import escape
@@ -63,6 +64,11 @@ class S3Server:
         self.uploads: dict[str, dict[int, bytes]] = {}
         self.secret_keys = {KEY_ID: SECRET_KEY}
         self.delay_seconds = 0.0
+        # Whether it compares a body with its checksums, and whether an ETag is the MD5 of what it has stored.
+        self.checks_bodies = True
+        self.has_md5_etags = True
+        # Stands for a proxy. It gets "METHOD /bucket/key?query", the body, and the function that answers a body.
+        self.proxy: Callable[[str, bytes, Callable[[bytes], Response]], Response] = lambda _, body, answer: answer(body)
         # By method.
         self.requests: Counter[str] = Counter()
         self.bytes_received = 0
@@ -104,6 +110,9 @@ class S3Server:
         with self._lock:
             self.requests[method] += 1
             self.bytes_received += len(body)
+        return self.proxy(f"{method} {target}", body, lambda passed: self._answer(method, target, headers, passed))
+
+    def _answer(self, method: str, target: str, headers: dict[str, str], body: bytes) -> Response:
         self._answering.wait()
         time.sleep(self.delay_seconds)
         if (failing := self._failing) and failing.search(f"{method} {target}"):
@@ -132,14 +141,21 @@ class S3Server:
             return error(403, "InvalidAccessKeyId", f"<AWSAccessKeyId>{escape(key_id)}</AWSAccessKeyId>")
         if given != signature(method, target, {name: headers[name] for name in names.split(";")}, secret_key, region):
             return error(403, "SignatureDoesNotMatch")
+        if not self.checks_bodies:
+            return None
+        if "content-md5" in headers and base64.b64decode(headers["content-md5"]) != hashlib.md5(body).digest():
+            return error(400, "BadDigest")
         if headers["x-amz-content-sha256"] != hashlib.sha256(body).hexdigest():
             return error(400, "XAmzContentSHA256Mismatch")
         return None
 
+    def _etag(self, body: bytes) -> dict[str, str]:
+        return {"ETag": f'"{hashlib.md5(body).hexdigest() if self.has_md5_etags else uuid.uuid4().hex}"'}
+
     def _object(self, method: str, key: str, wanted: str | None, body: bytes) -> Response:
         if method == "PUT":
             self.objects[key] = body
-            return 200, {"ETag": '"whole"'}, b""
+            return 200, self._etag(body), b""
         if method == "DELETE":
             self.objects.pop(key, None)
             return 204, {}, b""
@@ -165,7 +181,7 @@ class S3Server:
             return error(404, "NoSuchUpload")
         if method == "PUT":
             parts[int(query["partNumber"])] = body
-            return 200, {"ETag": f'"{query["partNumber"]}"'}, b""
+            return 200, self._etag(body), b""
         if method == "POST":
             chosen = [parts[int(number)] for number in re.findall(rb"<PartNumber>(\d+)<", body)]
             if any(len(part) < PART_BYTES_MIN for part in chosen[:-1]):
@@ -213,11 +229,13 @@ class Handler(BaseHTTPRequestHandler):
             raise ConnectionError("the request broke off")
         status, answer_headers, contents = self.server.store.answer(self.command, self.path, headers, body)
         self.send_response(status)
-        for name, value in (answer_headers | {"Content-Length": str(len(contents))}).items():
+        for name, value in ({"Content-Length": str(len(contents))} | answer_headers).items():
             self.send_header(name, value)
         self.end_headers()
         if self.command != "HEAD":
             self.wfile.write(contents)
+            # An answer that announces more breaks off.
+            self.close_connection |= "Content-Length" in answer_headers
 
     do_DELETE = do_GET = do_HEAD = do_POST = do_PUT = serve
 

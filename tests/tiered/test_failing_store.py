@@ -68,7 +68,7 @@ def test_a_segment_stays_local_until_its_last_object_is_stored(broker, mock, fai
     mock.fail(failing)
     log = Log.create(broker, "t")
     end = log.fill(3)
-    until("uploads are tried again and again", lambda: mock.requests["PUT"] > 12)
+    until("uploads are tried again and again", lambda: mock.requests["PUT"] > 6)
     assert (log.offset(LAST_COPIED), log.local_bases()[0]) == (-1, 0)
     broker.kill()
     mock.heal()

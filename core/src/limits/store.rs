@@ -33,11 +33,26 @@ pub const STORE_SILENCE_MS_MAX: u64 = 20_000;
 /// Time for a write or a sync in a directory, and for a store to join the parts of an upload.
 pub const STORE_SYNC_MS_MAX: u64 = 120_000;
 
-/// A request is repeated this often. Longer waits are the caller's, where the simulator sees them.
-pub const STORE_RETRIES_MAX: usize = 2;
+/// A read or a deletion is repeated this often. Longer waits are the caller's, where the simulator sees them.
+pub const STORE_RETRIES_MAX: u32 = 2;
 
-/// No request is repeated after this time.
+/// Neither is repeated after this time.
 pub const STORE_RETRY_MS_MAX: u64 = 10_000;
+
+/// A request of a write is repeated this often, as Amazon advises. Its caller would send the whole object again.
+pub const STORE_WRITE_RETRIES_MAX: u32 = 10;
+
+/// After this time, such a request is repeated only if its first attempt has taken that long.
+pub const STORE_WRITE_RETRY_MS_MAX: u64 = 60_000;
+
+/// The pause between two attempts doubles up to this.
+pub const STORE_RETRY_PAUSE_MS_MAX: u64 = 2_000;
+
+/// A download that breaks off is resumed this often.
+pub const STORE_RESUMES_MAX: u32 = 10;
+
+/// Topics whose objects a command looks for in a store that lacks the cluster's marker.
+pub const STORE_WITNESSES_MAX: usize = 200;
 
 /// An unused connection is closed after this time, before S3 closes it.
 pub const STORE_IDLE_MS_MAX: u64 = 15_000;

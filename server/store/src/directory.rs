@@ -1,7 +1,7 @@
 //! A store in a directory, which may be a network mount.
 //!
-//! An object is written as `name#number`, synced, and renamed. Then every folder up to the root is synced, because
-//! another call may have made one and not synced it yet. The root is never created: it may be a mount that is missing.
+//! An object is written as `name#number`, synced, read back, and renamed. Then every folder up to the root is synced,
+//! because another call may have made one and not synced it yet. The root is never created: it may be a missing mount.
 //!
 //! Objects leave the page cache once they are synced or read. They would push out the records of hot partitions.
 
@@ -10,12 +10,13 @@ use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind, Write};
 use std::num::NonZeroU64;
 use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use corelane_core::limits::{
-    STORE_PART_BYTES, STORE_SILENCE_MS_MAX, STORE_SYNC_MS_MAX, STORE_THREADS_MAX, STORE_UPLOADS_MAX,
+    STORE_PART_BYTES, STORE_SILENCE_MS_MAX, STORE_STEP_BYTES, STORE_SYNC_MS_MAX, STORE_THREADS_MAX, STORE_UPLOADS_MAX,
 };
 use corelane_core::remote::store::{StoreError, StoreFault};
 use rustix::buffer::spare_capacity;
@@ -151,7 +152,7 @@ impl Root {
             }
         }
         let file = created.map_err(|error| self.failed("written", key, &error))?;
-        Ok(Staged { root: self, key, path: Some(path), file, unsynced_bytes: 0 })
+        Ok(Staged { root: self, key, path: Some(path), file, unsynced_bytes: 0, checksum: 0 })
     }
 
     /// The folders around an object, from its own to the root.
@@ -222,6 +223,8 @@ struct Staged<'a> {
     path: Option<PathBuf>,
     file: File,
     unsynced_bytes: usize,
+    /// The CRC-32C of all that was written.
+    checksum: u32,
 }
 
 impl Staged<'_> {
@@ -233,21 +236,40 @@ impl Staged<'_> {
             self.unsynced_bytes = 0;
         }
         self.unsynced_bytes += bytes.len();
+        self.checksum = crc32c::crc32c_append(self.checksum, bytes);
         self.file.write_all(bytes).map_err(|error| self.failed(&error))
     }
 
     fn publish(mut self, bytes: u64, progress: &Progress) -> Result<(), StoreError> {
         self.file.sync_all().map_err(|error| self.failed(&error))?;
         let _ = fadvise(&self.file, 0, None, Advice::DontNeed);
+        self.read_back(bytes, progress).map_err(|error| self.failed(&error))?;
         progress.step()?;
-        self.rename(bytes).map_err(|error| self.failed(&error))
+        self.rename().map_err(|error| self.failed(&error))
     }
 
-    fn rename(&mut self, bytes: u64) -> io::Result<()> {
+    /// The file has left the page cache, so the bytes come from the device or the file server.
+    fn read_back(&self, bytes: u64, progress: &Progress) -> io::Result<()> {
         let size = self.file.metadata()?.len();
         if size != bytes {
             return Err(io::Error::other(format!("it has {size} bytes after {bytes} were written")));
         }
+        let mut buffer = vec![0; STORE_STEP_BYTES];
+        let mut checksum = 0;
+        for position in (0..bytes).step_by(STORE_STEP_BYTES) {
+            progress.step().map_err(io::Error::other)?;
+            let step = &mut buffer[..(bytes - position).min(STORE_STEP_BYTES as u64) as usize];
+            self.file.read_exact_at(step, position)?;
+            checksum = crc32c::crc32c_append(checksum, step);
+            if position.is_multiple_of(STORE_PART_BYTES as u64) {
+                let _ = fadvise(&self.file, 0, NonZeroU64::new(position), Advice::DontNeed);
+            }
+        }
+        let _ = fadvise(&self.file, 0, None, Advice::DontNeed);
+        if checksum == self.checksum { Ok(()) } else { Err(io::Error::other("it came back with other bytes")) }
+    }
+
+    fn rename(&mut self) -> io::Result<()> {
         if let Some(path) = &self.path {
             fs::rename(path, self.root.0.join(self.key))?;
         }
@@ -291,5 +313,27 @@ fn allow<T>(kind: ErrorKind, result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == kind => Ok(None),
         other => other.map(Some),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_object_that_comes_back_with_other_bytes_is_not_published() {
+        let folder = tempfile::TempDir::new().unwrap();
+        let root = Root(folder.path().into());
+        let job = move |progress: &Progress| {
+            let mut staged = root.stage("a")?;
+            staged.write(b"written")?;
+            staged.file.write_all_at(b"x", 3).unwrap();
+            staged.publish(7, progress)
+        };
+        let lane = Lane::new(String::new(), 1, STORE_SYNC_MS_MAX);
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let error = runtime.block_on(lane.run_blocking(Box::new(job))).unwrap_err();
+        assert!(error.message.ends_with("it came back with other bytes"), "{error}");
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
     }
 }

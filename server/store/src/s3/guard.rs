@@ -1,15 +1,19 @@
 //! The door between the crate and the network. Each guard admits one origin, and checks before any name is looked up.
 //!
-//! It follows no redirect, and repeats a request that may succeed at once. Every failure leaves it as a `StoreError`
+//! It follows no redirect, and repeats a request that may succeed soon. Every failure leaves it as a `StoreError`
 //! inside the crate's error.
 
+use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use corelane_core::config::S3Config;
-use corelane_core::limits::{STORE_DOCUMENT_BYTES_MAX, STORE_RETRIES_MAX, STORE_RETRY_MS_MAX};
+use corelane_core::limits::{
+    STORE_DOCUMENT_BYTES_MAX, STORE_RETRIES_MAX, STORE_RETRY_MS_MAX, STORE_RETRY_PAUSE_MS_MAX, STORE_WRITE_RETRIES_MAX,
+    STORE_WRITE_RETRY_MS_MAX,
+};
 use corelane_core::remote::store::{StoreError, StoreFault};
 use futures_util::TryStreamExt;
 use hyper::Method;
@@ -19,10 +23,15 @@ use object_store::client::{
 };
 use url::{Host, Url};
 
-use super::refusal::Refusal;
+use super::listing::without_foreign_keys;
+use super::refusal::{Refusal, is_error};
 use crate::unavailable;
 
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const FIRST_PAUSE_MS: u64 = 100;
+
+/// Marks a read that confirms a write, and is repeated as often as one.
+#[derive(Clone, Copy)]
+pub(super) struct ForWrite;
 
 /// Marks a request that may go to an address of the machine's own metadata services.
 #[derive(Clone, Copy)]
@@ -68,13 +77,17 @@ impl Guard {
             return Ok(HttpResponse::from_parts(head, body));
         }
         let document = self.read_document(body).await?;
-        if !head.status.is_success() {
+        // S3 sends the status before it joins the parts of an upload, so a 200 can have an error.
+        if !head.status.is_success() || (self.bucket.is_some() && is_error(&document)) {
             let refusal = Refusal::new(&method, uri.path(), &head, &document);
             let error = match &self.bucket {
                 Some(config) => refusal.of_bucket(config),
                 None => refusal.of_credentials(&self.origin),
             };
             return Err(if refusal.may_pass() { passing(error) } else { lasting(error) });
+        }
+        if self.bucket.is_some() && method == Method::GET {
+            return Ok(HttpResponse::from_parts(head, Bytes::from(without_foreign_keys(&document)).into()));
         }
         // The crate panics if the instance's token or role does not fit into its next request.
         let is_word = |text: &[u8]| text.iter().all(|byte| byte.is_ascii_alphanumeric() || b"+=,.@_-/".contains(byte));
@@ -102,18 +115,29 @@ impl Guard {
 #[async_trait]
 impl HttpService for Guard {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let deadline = Instant::now() + Duration::from_millis(STORE_RETRY_MS_MAX);
-        let mut pause = FIRST_PAUSE;
-        for _ in 0..STORE_RETRIES_MAX {
-            match self.send(request.clone()).await {
-                Err(error) if error.kind() == HttpErrorKind::Request && Instant::now() + pause < deadline => {}
+        let is_write = self.bucket.is_some()
+            && ([Method::PUT, Method::POST].contains(request.method())
+                || request.extensions().get::<ForWrite>().is_some());
+        let retries_max = if is_write { STORE_WRITE_RETRIES_MAX } else { STORE_RETRIES_MAX };
+        let patience = Duration::from_millis(if is_write { STORE_WRITE_RETRY_MS_MAX } else { STORE_RETRY_MS_MAX });
+        let began = Instant::now();
+        for attempt in 0..retries_max {
+            let result = self.send(request.clone()).await;
+            let has_time = began.elapsed() < patience || (is_write && attempt == 0);
+            match result {
+                Err(error) if error.kind() == HttpErrorKind::Request && has_time => {}
                 ended => return ended,
             }
-            tokio::time::sleep(pause).await;
-            pause *= 4;
+            tokio::time::sleep(pause_after(attempt)).await;
         }
         self.send(request).await
     }
+}
+
+/// It grows, and half of it is random, so that the requests which a store has refused together do not return together.
+fn pause_after(attempt: u32) -> Duration {
+    let half_ms = (FIRST_PAUSE_MS << attempt).min(STORE_RETRY_PAUSE_MS_MAX) / 2;
+    Duration::from_millis(half_ms + RandomState::new().hash_one(attempt) % half_ms)
 }
 
 impl HttpConnector for Guard {

@@ -8,8 +8,10 @@
 //! The builder of that crate falls back to the instance metadata service. So it always gets its credentials from
 //! `credentials`, and the guard admits no host that the settings do not name.
 
+mod confirm;
 mod credentials;
 mod guard;
+mod listing;
 mod network;
 mod refusal;
 mod signing;
@@ -25,8 +27,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use corelane_core::config::S3Config;
 use corelane_core::limits::{
-    STORE_CONNECT_MS_MAX, STORE_PARTS_MAX, STORE_READS_MAX, STORE_SILENCE_MS_MAX, STORE_SYNC_MS_MAX, STORE_THREADS_MAX,
-    STORE_UPLOADS_MAX, STORE_WRITES_MAX,
+    STORE_CONNECT_MS_MAX, STORE_PARTS_MAX, STORE_READS_MAX, STORE_RESUMES_MAX, STORE_SILENCE_MS_MAX, STORE_SYNC_MS_MAX,
+    STORE_THREADS_MAX, STORE_UPLOADS_MAX, STORE_WRITES_MAX,
 };
 use corelane_core::remote::store::{StoreError, StoreFault};
 use futures_util::TryStreamExt;
@@ -34,7 +36,7 @@ use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::client::HttpClient;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
-use object_store::{Attribute, Attributes, GetOptions, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig};
+use object_store::{Attribute, Attributes, GetOptions, ObjectStore, ObjectStoreExt, RetryConfig};
 use tokio::sync::Semaphore;
 use url::Url;
 
@@ -51,6 +53,9 @@ const FOREIGN_CHARACTERS_MAX: usize = 300;
 
 pub(crate) struct Bucket {
     s3: AmazonS3,
+    /// It has built `s3`.
+    builder: AmazonS3Builder,
+    pause: fn(),
     /// Those of each new object.
     attributes: Attributes,
     reads: Lane,
@@ -88,11 +93,14 @@ impl Bucket {
             .with_crypto_provider(Arc::new(Signing { pause }));
         let credentials = source.provider(builder.clone(), &network)?;
         let guard = Guard::of_bucket(network, &url, config)?;
-        let s3 = builder.with_credentials(credentials).with_http_connector(guard).build().map_err(explain)?;
+        let builder = builder.with_credentials(credentials).with_http_connector(guard);
+        let s3 = builder.clone().build().map_err(explain)?;
         let lane =
             |calls, max, patience_ms| Lane::new(format!("{calls} the bucket {}", config.bucket), max, patience_ms);
         Ok(Self {
             s3,
+            builder,
+            pause,
             attributes: config.storage_class.iter().map(|class| (Attribute::StorageClass, class.clone())).collect(),
             reads: lane("reads from", STORE_READS_MAX, STORE_SILENCE_MS_MAX),
             writes: lane("writes to", STORE_WRITES_MAX, STORE_SILENCE_MS_MAX),
@@ -102,29 +110,53 @@ impl Bucket {
     }
 
     pub(crate) async fn get(&self, key: &str, range: Option<Range<u64>>, bytes_max: u64) -> Result<Bytes, StoreError> {
-        let read = async {
-            // HTTP has no empty range.
-            let head = range.as_ref().is_some_and(Range::is_empty);
-            let options =
-                GetOptions { head, range: range.clone().filter(|_| !head).map(Into::into), ..Default::default() };
-            let object = self.s3.get_opts(&path(key)?, options).await.map_err(explain)?;
-            let bytes = bytes_to_read(key, object.meta.size, range.as_ref(), bytes_max)?;
-            let mut contents = Vec::with_capacity(bytes);
+        self.reads.run(self.download(&path(key)?, range, bytes_max, &GetOptions::default())).await
+    }
+
+    /// Resumes an answer that breaks off, unless the object has changed.
+    async fn download(
+        &self,
+        path: &Path,
+        range: Option<Range<u64>>,
+        bytes_max: u64,
+        usual: &GetOptions,
+    ) -> Result<Bytes, StoreError> {
+        // HTTP has no empty range.
+        let head = range.as_ref().is_some_and(Range::is_empty);
+        let options = GetOptions { head, range: range.clone().filter(|_| !head).map(Into::into), ..usual.clone() };
+        let mut object = self.s3.get_opts(path, options).await.map_err(explain)?;
+        let first = object.meta.clone();
+        let bytes = bytes_to_read(path.as_ref(), first.size, range.as_ref(), bytes_max)?;
+        let start = range.map_or(0, |range| range.start);
+        let mut contents = Vec::with_capacity(bytes);
+        let mut resumes = 0;
+        loop {
+            let before = contents.len();
             let mut pieces = object.into_stream();
-            while let Some(piece) = pieces.try_next().await.map_err(explain)? {
-                if piece.len() > bytes - contents.len() {
-                    return Err(unavailable(format!(
-                        "the store sent more of {key} than the {bytes} bytes it announced"
-                    )));
+            let failure = loop {
+                match pieces.try_next().await {
+                    Ok(Some(piece)) if piece.len() <= bytes - contents.len() => contents.extend_from_slice(&piece),
+                    Ok(Some(_)) => {
+                        return Err(unavailable(format!("the store sent more of {path} than its {bytes} bytes")));
+                    }
+                    _ if contents.len() == bytes => return Ok(contents.into()),
+                    Ok(None) => {
+                        break unavailable(format!("the store sent {} of {bytes} bytes of {path}", contents.len()));
+                    }
+                    Err(error) => break explain(error),
                 }
-                contents.extend_from_slice(&piece);
+            };
+            if resumes == STORE_RESUMES_MAX || (resumes > 0 && contents.len() == before) {
+                return Err(failure);
             }
-            if contents.len() < bytes {
-                return Err(unavailable(format!("the store sent only {} of {bytes} bytes of {key}", contents.len())));
+            resumes += 1;
+            let rest = start + contents.len() as u64..start + bytes as u64;
+            let options = GetOptions { range: Some(rest.into()), ..usual.clone() };
+            object = self.s3.get_opts(path, options).await.map_err(explain)?;
+            if object.meta.size != first.size || object.meta.e_tag != first.e_tag {
+                return Err(failure);
             }
-            Ok(contents.into())
-        };
-        self.reads.run(read).await
+        }
     }
 
     pub(crate) async fn put(&self, key: &str, contents: Bytes) -> Result<(), StoreError> {
@@ -163,23 +195,6 @@ impl Bucket {
                 next if next == page_token => return Err(unavailable("the store repeats a page of its listing")),
                 next => page_token = next,
             }
-        }
-    }
-
-    async fn put_whole(&self, path: &Path, contents: PutPayload) -> Result<(), StoreError> {
-        let bytes = contents.content_length() as u64;
-        self.s3.put_opts(path, contents, self.attributes.clone().into()).await.map_err(explain)?;
-        self.check_length(path, bytes).await
-    }
-
-    async fn check_length(&self, path: &Path, bytes: u64) -> Result<(), StoreError> {
-        match self.s3.head(path).await.map_err(explain) {
-            Ok(object) if object.size == bytes => Ok(()),
-            Ok(object) => Err(unavailable(format!("the store has {} of the {bytes} bytes of {path}", object.size))),
-            Err(error) if error.fault == StoreFault::NotFound => {
-                Err(unavailable(format!("the store has accepted {path}, but does not have it")))
-            }
-            Err(error) => Err(error),
         }
     }
 }

@@ -9,6 +9,15 @@ use hyper::{Method, StatusCode};
 
 const WORD_BYTES_MAX: usize = 64;
 
+/// The codes of a body that does not match its checksum.
+const DAMAGED: [&str; 3] = ["BadDigest", "InvalidDigest", "XAmzContentSHA256Mismatch"];
+/// The codes that pass, whatever their status.
+const PASSING: [&str; 4] = ["RequestTimeout", "InternalError", "SlowDown", "ServiceUnavailable"];
+
+pub(super) fn is_error(document: &[u8]) -> bool {
+    str::from_utf8(document).is_ok_and(|text| text.contains("<Error>") || text.contains("<Error "))
+}
+
 pub(super) struct Refusal<'a> {
     method: &'a Method,
     path: &'a str,
@@ -30,7 +39,10 @@ impl<'a> Refusal<'a> {
 
     /// Whether the same request may succeed in a moment.
     pub(super) fn may_pass(&self) -> bool {
-        self.status.is_server_error() || matches!(self.status.as_u16(), 408 | 429) || self.code == "RequestTimeout"
+        self.status.is_server_error()
+            || matches!(self.status.as_u16(), 408 | 429)
+            || PASSING.contains(&self.code)
+            || DAMAGED.contains(&self.code)
     }
 
     pub(super) fn of_bucket(&self, config: &S3Config) -> StoreError {
@@ -73,6 +85,10 @@ impl<'a> Refusal<'a> {
             (404, "", _) => (
                 StoreFault::NoBucket,
                 format!("{bucket_url} does not answer like a bucket; check rsm.config.storage.s3.endpoint.url"),
+            ),
+            (_, code, _) if DAMAGED.contains(&code) => (
+                StoreFault::Unavailable,
+                format!("the bytes were damaged on their way to {bucket_url}; check the network and any proxy"),
             ),
             (416, ..) => (StoreFault::Damaged, "the object is shorter than it should be".to_owned()),
             (_, "InvalidAccessKeyId", _) => {

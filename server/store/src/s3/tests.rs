@@ -15,6 +15,7 @@ use object_store::client::{HttpClient, HttpError, HttpRequest, HttpRequestBody, 
 use tempfile::NamedTempFile;
 
 use super::guard::{Guard, origin};
+use super::listing::without_foreign_keys;
 use super::{Bucket, Network, Source};
 use crate::lane::Lane;
 use crate::tests::{batch, delete, get, put, upload};
@@ -223,6 +224,14 @@ fn an_object_of_another_length_is_no_success() {
         let error = store.call(call).unwrap_err();
         assert!(error.message.contains("has 5 of the"), "{error}");
     }
+}
+
+#[test]
+fn a_listing_leaves_out_the_keys_that_cannot_be_ours() {
+    let entry = |key: &str| format!("<Contents><Key>{key}</Key></Contents>");
+    let page = |keys: &[&str]| format!("<R>{}<Next>t</Next></R>", String::from_iter(keys.iter().map(|it| entry(it))));
+    let all = page(&["a//b", "t/0/a.log", "/a.log", "a/../b", "a&#xA;", "a&#1;", "it&#39;s/a.log", "a/"]);
+    assert_eq!(without_foreign_keys(all.as_bytes()), page(&["t/0/a.log", "it&#39;s/a.log"]));
 }
 
 #[test]

@@ -15,6 +15,7 @@ use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinHandle;
 
+use super::confirm::Digest;
 use super::{Bucket, explain};
 use crate::lane::Progress;
 use crate::segment::Segment;
@@ -25,16 +26,21 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) fn run(bucket: &Arc<Bucket>, path: &Path, segment: Segment, progress: &Progress) -> Result<(), StoreError> {
     let bytes = segment.bytes;
-    let mut upload = Upload { bucket, path, segment, progress, sending: Vec::new(), sent: Vec::new() };
+    let mut upload =
+        Upload { bucket, path, segment, progress, sending: Vec::new(), sent: Vec::new(), digests: Vec::new() };
     if bytes <= STORE_PART_BYTES as u64 {
         let (contents, _memory) = upload.read_part()?;
         return upload.wait(bucket.put_whole(path, contents));
     }
     let id = upload.wait(bucket.s3.create_multipart_opts(path, bucket.attributes.clone().into())).map_err(explain)?;
     let uploaded = upload.send_parts(&id).and_then(|parts| {
+        let are_confirmed =
+            parts.iter().zip(&upload.digests).all(|(it, digest)| digest.is_confirmed_by(&it.content_id));
         let joined = upload.wait(bucket.s3.complete_multipart(path, &id, parts)).map_err(explain);
-        // If the answer was lost, the repeated request finds no upload. The key is new, so the object is ours.
-        upload.wait(bucket.check_length(path, bytes)).map_err(|error| joined.err().unwrap_or(error))
+        // If the answer was lost, the repeated request finds no upload. The object may also be an earlier attempt's.
+        let _memory = upload.wait(bucket.parts.acquire()).map_err(|_| ended())?;
+        let confirmed = upload.wait(bucket.confirm(path, &upload.digests, are_confirmed && joined.is_ok()));
+        confirmed.map_err(|error| joined.err().unwrap_or(error))
     });
     if uploaded.is_err() {
         upload.sending.iter().for_each(JoinHandle::abort);
@@ -52,6 +58,8 @@ struct Upload<'a> {
     /// The parts that follow `sent`, in order.
     sending: Vec<JoinHandle<Result<PartId, StoreError>>>,
     sent: Vec<PartId>,
+    /// Those of all parts so far.
+    digests: Vec<Digest>,
 }
 
 impl Upload<'_> {
@@ -61,7 +69,7 @@ impl Upload<'_> {
             while self.sending.first().is_some_and(JoinHandle::is_finished) {
                 self.collect_first()?;
             }
-            self.send_part(id.to_owned(), contents, memory);
+            self.send_part(id.to_owned(), contents, memory)?;
         }
         while !self.sending.is_empty() {
             self.collect_first()?;
@@ -80,13 +88,15 @@ impl Upload<'_> {
         Ok((steps.into_iter().collect(), memory))
     }
 
-    fn send_part(&mut self, id: String, contents: PutPayload, memory: OwnedSemaphorePermit) {
+    fn send_part(&mut self, id: String, contents: PutPayload, memory: OwnedSemaphorePermit) -> Result<(), StoreError> {
         let index = self.sent.len() + self.sending.len();
-        let bucket = Arc::clone(self.bucket);
+        let digest = Digest::of(&contents, self.bucket.pause);
+        let client = self.bucket.client_for(&digest)?;
+        self.digests.push(digest);
         let path = self.path.clone();
         let mut send = Box::pin(async move {
             let _memory = memory;
-            bucket.s3.put_part(&path, &id, index, contents).await.map_err(explain)
+            client.put_part(&path, &id, index, contents).await.map_err(explain)
         });
         // The first poll hashes the part. On the store's thread, that would delay reads by milliseconds.
         let ended = send.as_mut().now_or_never();
@@ -96,6 +106,7 @@ impl Upload<'_> {
                 None => send.await,
             }
         }));
+        Ok(())
     }
 
     fn collect_first(&mut self) -> Result<(), StoreError> {
