@@ -23,6 +23,18 @@ pub(super) fn is_secret(name: &str) -> bool {
         || matches!(effect(name, ""), Effect::Refused(_) | Effect::Idle(UNKNOWN | NO_ENCRYPTION | NO_ICEBERG))
 }
 
+/// The value of `corelane.remote.credentials` for a class of Amazon's SDK that tries exactly one source.
+pub(super) fn source_of_class(class: &str) -> Option<&'static str> {
+    match class.strip_prefix("software.amazon.awssdk.")? {
+        "auth.credentials.EnvironmentVariableCredentialsProvider" => Some("environment"),
+        "auth.credentials.WebIdentityTokenFileCredentialsProvider"
+        | "services.sts.auth.StsWebIdentityTokenFileCredentialsProvider" => Some("web-identity"),
+        "auth.credentials.ContainerCredentialsProvider" => Some("container"),
+        "auth.credentials.InstanceProfileCredentialsProvider" => Some("instance"),
+        _ => None,
+    }
+}
+
 pub(super) fn effect(name: &str, value: &str) -> Effect {
     let is = |word: &str| value.is_empty() || value.eq_ignore_ascii_case(word);
     let is_below = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
@@ -31,7 +43,8 @@ pub(super) fn effect(name: &str, value: &str) -> Effect {
         ROOT => Effect::OfDirectory,
         BUCKET | REGION | ENDPOINT | PATH_STYLE | STORAGE_CLASS => Effect::OfS3,
         KEY_ID | SECRET_KEY | SESSION_TOKEN | CREDENTIALS_FILE => Effect::OfS3,
-        PROVIDER => Effect::Idle("corelane.remote.credentials names the source of credentials"),
+        PROVIDER if source_of_class(value).is_some() => Effect::OfS3,
+        PROVIDER => Effect::Idle("it does not name one known source; corelane.remote.credentials does"),
         CERTIFICATE_CHECK if is("true") => Effect::OfS3,
         CERTIFICATE_CHECK => Effect::Refused(
             "the store's certificate is always verified. Remove the setting, and name a file with the certificate of \
@@ -57,7 +70,7 @@ pub(super) fn effect(name: &str, value: &str) -> Effect {
             Effect::Idle("a call fails when it makes no progress")
         }
         "storage.aws.checksum.check.enabled" | "storage.s3.legacy.md5.plugin.enabled" => {
-            Effect::Idle("uploads are signed with SHA-256, and the checksums of batches are verified")
+            Effect::Idle("the checksum of every write is verified")
         }
         _ if is_below(&["fetch.chunk.cache.", "fetch.indexes.cache.", "fetch.manifest.cache."]) => {
             Effect::Idle("there is one cache, of the size corelane.remote.cache.bytes")
@@ -70,9 +83,10 @@ pub(super) fn effect(name: &str, value: &str) -> Effect {
         _ if is_below(&["storage.gcs.", "storage.azure."]) => Effect::Refused(ONLY_S3),
         _ if is_below(&["storage.proxy."]) => Effect::Refused("proxies are not supported. Remove the setting"),
         // With a misspelt endpoint or prefix, segments would go to another place.
-        _ if is_below(&["storage.", "key."]) => {
-            Effect::Refused("it is unknown, and may be meant to say where segments go. Correct its name, or remove it")
-        }
+        _ if is_below(&["storage.", "key."]) => Effect::Refused(
+            "it is unknown, and may be meant to say where segments go. If the store has segments already, remove it: \
+             it had no effect on them, and a corrected name would hide them. Otherwise correct its name",
+        ),
         _ => Effect::Idle(UNKNOWN),
     }
 }

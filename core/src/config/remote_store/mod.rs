@@ -12,7 +12,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use self::effects::{Effect, effect};
+use self::effects::{Effect, effect, source_of_class};
 
 const BACKEND: &str = "storage.backend.class";
 const ROOT: &str = "storage.root";
@@ -121,6 +121,9 @@ impl StoreConfig {
                 Effect::Idle(why) => notices.push(remark(name, why)),
                 Effect::OfS3 if !is_s3 => notices.push(remark(name, "the store is a directory")),
                 Effect::OfDirectory if is_s3 => notices.push(remark(name, "the store is a bucket")),
+                Effect::OfS3 if name == PROVIDER && given.overrules_class(credentials) => {
+                    notices.push(remark(name, "other settings name the source of credentials"));
+                }
                 Effect::OfS3 | Effect::OfDirectory | Effect::Acts => {}
             }
         }
@@ -229,6 +232,10 @@ impl Given<'_> {
         Ok(if in_path { format!("{endpoint}/{bucket}") } else { format!("{scheme}://{bucket}.{rest}") })
     }
 
+    fn overrules_class(&self, named: Option<&str>) -> bool {
+        named.is_some() || [KEY_ID, CREDENTIALS_FILE].iter().any(|name| self.get(name).is_some())
+    }
+
     fn credentials(&self, named: Option<&str>) -> Result<CredentialSource, Remark> {
         let has_keys = [KEY_ID, SECRET_KEY, SESSION_TOKEN].iter().any(|name| self.get(name).is_some());
         let implied = match (has_keys, self.get(CREDENTIALS_FILE)) {
@@ -245,7 +252,7 @@ impl Given<'_> {
             return Err(remark(SOURCE, why));
         }
         let sources = "keys, file, environment, web-identity, container or instance";
-        match named.or(implied) {
+        match named.or(implied).or_else(|| source_of_class(self.get(PROVIDER)?)) {
             Some("keys") => Ok(CredentialSource::Keys(AccessKeys {
                 key_id: self.required(KEY_ID, "the id of the access key")?.to_owned(),
                 secret_key: self.required(SECRET_KEY, "the secret of the access key")?.to_owned(),

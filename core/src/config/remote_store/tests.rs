@@ -3,6 +3,7 @@ use super::*;
 const DIRECTORY: &str = "storage.root=/cold";
 const S3: &str = "storage.s3.bucket.name=b storage.s3.region=r";
 const KEYS: &str = "storage.aws.access.key.id=the-id storage.aws.secret.access.key=the-secret";
+const SDK: &str = "software.amazon.awssdk.auth.credentials";
 
 fn parse(settings: &str, source: Option<&str>) -> Result<(StoreConfig, Vec<Remark>), Remark> {
     let pairs = settings.split_whitespace().map(|setting| setting.split_once('=').unwrap());
@@ -63,13 +64,34 @@ fn a_refusal_names_its_setting_and_no_value() {
         (s3.clone(), Some("instance"), SOURCE),
         (format!("{S3} {KEY_ID}=the-id"), None, SECRET_KEY),
         (S3.to_owned(), None, SOURCE),
-        (format!("{S3} {PROVIDER}=InstanceProfileCredentialsProvider"), None, SOURCE),
+        (format!("{S3} {PROVIDER}={SDK}.DefaultCredentialsProvider"), None, SOURCE),
         (S3.to_owned(), Some("default"), SOURCE),
         (S3.to_owned(), Some("file"), CREDENTIALS_FILE),
     ] {
         let (refused, message) = parse(&settings, source).unwrap_err();
         assert!(refused == name && !message.contains("the-"), "{settings}: {refused}: {message}");
     }
+}
+
+#[test]
+fn a_class_with_one_source_selects_it_unless_another_is_set() {
+    for (class, named, expected) in [
+        ("EnvironmentVariable", None, CredentialSource::Environment),
+        ("WebIdentityTokenFile", None, CredentialSource::WebIdentity),
+        ("Container", None, CredentialSource::Container),
+        ("InstanceProfile", None, CredentialSource::Instance),
+        ("InstanceProfile", Some("environment"), CredentialSource::Environment),
+    ] {
+        let (config, notices) = parse(&format!("{S3} {PROVIDER}={SDK}.{class}CredentialsProvider"), named).unwrap();
+        assert!(matches!(&config.backend, StoreBackend::S3(s3) if s3.credentials == expected), "{class}");
+        assert_eq!(notices.len(), usize::from(named.is_some()), "{class}");
+    }
+}
+
+#[test]
+fn a_misspelt_prefix_is_safer_removed_than_corrected() {
+    let (_, message) = parse(&format!("{DIRECTORY} storage.key.prefix=a/"), None).unwrap_err();
+    assert!(message.contains("If the store has segments already, remove it"), "{message}");
 }
 
 #[test]
