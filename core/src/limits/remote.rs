@@ -12,6 +12,12 @@ pub const REMOTE_UPLOADS_MAX: usize = 2;
 /// Logs of one shard and data directory whose retention runs at the same time.
 pub const REMOTE_VISITS_MAX: usize = 16;
 
+/// Time between two checks of a store that has not answered since the start, or is not the cluster's.
+pub const REMOTE_STORE_CHECK_MS_MAX: u64 = 2_000;
+
+/// Objects whose failures a shard tells apart, for each kind of request.
+pub const REMOTE_FAILING_OBJECTS_MAX: usize = 64;
+
 /// Segments of one partition that are deleted in one step. They share their appends to the metadata topic.
 pub const REMOTE_DELETIONS_MAX: usize = 64;
 

@@ -7,14 +7,18 @@ use std::sync::atomic::AtomicU64;
 use bytes::Bytes;
 
 use crate::base::Offset;
+use crate::config::StoreConfig;
 
 /// One operation. Keys are whole, with their prefix. Only `Get` returns bytes.
+///
+/// A write succeeds only if the store has confirmed the checksum of each byte, or the object was read back. After a
+/// failed one, the object may exist with other contents.
 #[derive(Clone, Debug)]
 pub enum StoreCall<File> {
     /// Stores a small object durably.
     Put { key: String, contents: Bytes },
-    /// Stores the first `bytes` of a segment's file durably. It verifies the checksums of the batches on the way, and
-    /// the length of the object afterwards. With `offsets`, the batches must have exactly those.
+    /// Stores the first `bytes` of a segment's file durably. It verifies the checksums of the batches on the way.
+    /// With `offsets`, the batches must have exactly those.
     Upload { key: String, file: File, bytes: u64, offsets: Option<Range<Offset>>, pace: UploadPace },
     /// Reads exactly `range`, or the whole object. An object that is too short, or above `bytes_max`, is damaged.
     Get { key: String, range: Option<Range<u64>>, bytes_max: u64 },
@@ -36,7 +40,7 @@ pub enum StoreFault {
     LocalFile,
     /// The credentials are missing or wrong, or lack a right.
     Denied,
-    /// The bucket or the directory does not exist.
+    /// The bucket or the directory does not exist, or is not the cluster's.
     NoBucket,
     /// No answer, or any other error. The call may still take effect.
     Unavailable,
@@ -53,5 +57,15 @@ pub struct StoreError {
 impl StoreError {
     pub fn new(fault: StoreFault, message: impl Into<String>) -> Self {
         Self { fault, message: message.into() }
+    }
+
+    /// The store answers, and is not the one that has the cluster's segments.
+    #[must_use]
+    pub fn foreign(store: &StoreConfig, marker_key: &str) -> Self {
+        let message = format!(
+            "neither the marker object {marker_key} nor this cluster's segments are in {store}; mount the directory, \
+             or restore the bucket and the key prefix in the settings"
+        );
+        Self::new(StoreFault::NoBucket, message)
     }
 }

@@ -1,11 +1,11 @@
 //! The counters of tiered storage on one shard. The health report and the metrics need no call to the store.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
 
 use corelane_core::base::Monotonic;
-use corelane_core::limits::REMOTE_FAILURE_AGE_MS_MAX;
+use corelane_core::limits::{REMOTE_FAILING_OBJECTS_MAX, REMOTE_FAILURE_AGE_MS_MAX};
 use corelane_core::replication::PartitionKey;
 
 /// A failure that has not ended.
@@ -21,6 +21,54 @@ impl Failing {
     /// Only a call can end a failure, and its reader or its topic may be gone.
     pub(crate) fn holds(&self, now: Monotonic) -> bool {
         now < self.latest.plus_ms(REMOTE_FAILURE_AGE_MS_MAX)
+    }
+}
+
+/// The failures of one kind of request to the store.
+#[derive(Default)]
+pub(crate) struct Failures {
+    /// Any success ends it.
+    all: RefCell<Option<Failing>>,
+    /// By key, with the number of successes at the last attempt. Only a success for the same key ends one. Its `latest`
+    /// moves only if other requests have succeeded meanwhile, so an outage of the whole store leaves no report here.
+    objects: RefCell<BTreeMap<String, (Failing, u64)>>,
+    successes: Cell<u64>,
+}
+
+impl Failures {
+    /// Notes the result of a request. Returns true if that begins or ends a failure of all requests.
+    pub(crate) fn note(&self, key: String, now: Monotonic, cause: Option<String>) -> bool {
+        let mut objects = self.objects.borrow_mut();
+        let successes = self.successes.get();
+        if let Some(cause) = &cause {
+            objects.retain(|_, (failing, _)| failing.holds(now));
+            let failing = Failing { since: now, cause: cause.clone(), latest: now };
+            if let Some(known) = objects.get_mut(&key) {
+                if known.1 != successes {
+                    *known = (Failing { since: known.0.since, ..failing }, successes);
+                }
+            } else if objects.len() < REMOTE_FAILING_OBJECTS_MAX {
+                objects.insert(key, (failing, successes));
+            }
+        } else {
+            objects.remove(&key);
+            self.successes.set(successes + 1);
+        }
+        note_attempt(&self.all, now, cause)
+    }
+
+    pub(crate) fn do_all_fail(&self, now: Monotonic) -> bool {
+        self.all.borrow().as_ref().is_some_and(|it| it.holds(now))
+    }
+
+    /// The duration in milliseconds and the cause of the longest failure.
+    pub(crate) fn longest(&self, now: Monotonic) -> Option<(u64, String)> {
+        let all = self.all.borrow();
+        let objects = self.objects.borrow();
+        let of_objects = objects.values().map(|(it, _)| (it.latest, it)).filter(|(latest, it)| *latest > it.since);
+        let failures = all.iter().map(|it| (now, it)).chain(of_objects).filter(|(_, it)| it.holds(now));
+        let (end, longest) = failures.max_by_key(|(end, it)| end.since_ns(it.since))?;
+        Some((end.since_ns(longest.since) / 1_000_000, longest.cause.clone()))
     }
 }
 
@@ -84,9 +132,15 @@ pub struct RemoteReport {
 /// The counters of one shard.
 #[derive(Default)]
 pub(crate) struct RemoteCounters {
-    /// Reads and writes count apart, because a store that is full or read-only still answers reads.
-    pub(crate) reads_failing: RefCell<Option<Failing>>,
-    pub(crate) writes_failing: RefCell<Option<Failing>>,
+    /// Each kind counts apart, because a store that is full, or a policy that lacks a right, fails only one.
+    pub(crate) reads: Failures,
+    pub(crate) writes: Failures,
+    pub(crate) deletions: Failures,
+    /// The store answers, and is not the cluster's.
+    pub(crate) foreign: RefCell<Option<Failing>>,
+    /// The outcome of the check that shard 0 repeats after a start until it succeeds. It is false while the store
+    /// answers without the marker, and there is no list of remote segments to compare it with.
+    pub(crate) first_check: RefCell<Option<Result<bool, String>>>,
     /// Only shard 0 reads and writes the metadata topic.
     pub(crate) metadata_failing: RefCell<Option<Failing>>,
     /// The tiering service removes the entries of logs that are gone.
@@ -122,4 +176,31 @@ pub(crate) fn note_attempt(failing: &RefCell<Option<Failing>>, now: Monotonic, c
     let since = before.filter(|it| it.holds(now)).map_or(now, |it| it.since);
     failing.replace(cause.map(|cause| Failing { since, cause, latest: now }));
     has_changed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_success_ends_an_outage_and_hides_no_failing_object() {
+        let at = |seconds: u64| Monotonic(0).plus_ms(seconds * 1_000);
+        let denied = || Some("denied".to_owned());
+        let failures = Failures::default();
+        for seconds in [0, 70] {
+            failures.note("abandoned".to_owned(), at(seconds), denied());
+        }
+        assert_eq!(failures.longest(at(71)), Some((71_000, "denied".to_owned())));
+        failures.note("new".to_owned(), at(72), None);
+        assert_eq!(failures.longest(at(73)), None);
+
+        for seconds in [100, 130, 160] {
+            failures.note("archived".to_owned(), at(seconds), denied());
+            failures.note("new".to_owned(), at(seconds + 1), None);
+        }
+        assert_eq!(failures.longest(at(170)), Some((60_000, "denied".to_owned())));
+        assert!(!failures.do_all_fail(at(170)));
+        failures.note("archived".to_owned(), at(171), None);
+        assert_eq!(failures.longest(at(172)), None);
+    }
 }

@@ -151,6 +151,7 @@ pub(super) fn serve<S: ShardSys>(
         RecentRates(_) => shard.counters.rates(&shard.sys),
         PartitionTraffic(_) => cluster::load::traffic_of_shard(shard).await,
         MeasureUsage(_) => Box::new(node_report::usage(services, connections.count()).await),
+        FirstStoreFailure(_) => remote_report::first_failure(shard),
         RemoteReadsFail(_) => remote_report::are_reads_failing(shard),
         FetchingFollowers(_) => connections.services.leading.fetching_followers().await,
         LogStats(_) => log_stats(&connections),

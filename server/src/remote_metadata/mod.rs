@@ -124,24 +124,21 @@ impl<S: ShardSys> RemoteMetadata<S> {
         Err(in_partition(index, "a record has had no effect, because another broker has changed its segment"))
     }
 
-    /// A few finished copies of any topics, with the topics' names. There are none only if the cluster has none.
+    /// A few finished copies of topics that exist, with the topics' names. There are none only if no topic has any.
     pub(crate) async fn sample(self: &Rc<Self>) -> Result<Vec<SampledSegment>, MetadataUnavailable> {
         let indexes: Vec<_> = self.topic().await?.indexes().collect();
         let outcomes = self.catch_up_all(&indexes, Freshness::Current).await;
         let catalog = self.catalog();
         let mut sample = Vec::new();
-        // The objects of a deleted topic are about to go, so they come last.
-        for exists in [true, false] {
-            for (index, _) in indexes.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok()) {
-                self.with_replay(*index, |replay| {
-                    let wanted = replay.histories.iter().filter(|(key, ..)| catalog.has_partition(*key) == exists);
-                    let newest = wanted.filter_map(|(key, topic, history)| {
-                        let segment = history.segments().rfind(|it| it.state == SegmentState::CopyFinished)?;
-                        Some((topic.to_string(), key, Arc::clone(segment)))
-                    });
-                    sample.extend(newest.take(REMOTE_SAMPLE_SEGMENTS_MAX - sample.len()));
+        for (index, _) in indexes.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok()) {
+            self.with_replay(*index, |replay| {
+                let wanted = replay.histories.iter().filter(|(key, ..)| catalog.has_partition(*key));
+                let newest = wanted.filter_map(|(key, topic, history)| {
+                    let segment = history.segments().rfind(|it| it.state == SegmentState::CopyFinished)?;
+                    Some((topic.to_string(), key, Arc::clone(segment)))
                 });
-            }
+                sample.extend(newest.take(REMOTE_SAMPLE_SEGMENTS_MAX - sample.len()));
+            });
         }
         match outcomes.into_iter().find_map(Result::err) {
             Some(error) if sample.is_empty() => Err(error),

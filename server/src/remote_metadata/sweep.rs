@@ -12,14 +12,13 @@ use bytes::Bytes;
 use corelane_core::base::{PartitionIndex, TopicId};
 use corelane_core::compact::CompactCollect;
 use corelane_core::limits::{
-    REMOTE_MANIFEST_BYTES_MAX, REMOTE_SWEEP_CALLS_MAX, REMOTE_SWEEP_INTERVAL_MS_MAX, REMOTE_SWEEP_INTERVAL_MS_MIN,
-    REMOTE_SWEEP_SEGMENTS_MAX,
+    REMOTE_SWEEP_CALLS_MAX, REMOTE_SWEEP_INTERVAL_MS_MAX, REMOTE_SWEEP_INTERVAL_MS_MIN, REMOTE_SWEEP_SEGMENTS_MAX,
 };
 use corelane_core::partition::Leadership;
 use corelane_core::remote::objects::{MARKER_CONTENTS, ObjectKeys, marker_key};
 use corelane_core::remote::records::RemoteRecord;
 use corelane_core::remote::segment::{RemoteSegment, SegmentState};
-use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
+use corelane_core::remote::store::{StoreCall, StoreError};
 use corelane_core::remote::sweep::Step;
 
 use super::RemoteMetadata;
@@ -173,17 +172,16 @@ impl<S: ShardSys> RemoteMetadata<S> {
     /// A store that only Kafka has written to gets its marker if it has the manifest of `witness`.
     async fn check_marker(&self, tier: &RemoteTier<S>, witness: Option<ObjectKeys>) -> Result<(), StoreError> {
         let key = marker_key(&tier.store.key_prefix, &self.shard.cluster_id());
-        if exists(tier, key.clone()).await? {
+        if tier.has(key.clone()).await? {
             return Ok(());
         }
         if let Some(witness) = witness
-            && exists(tier, witness.manifest).await?
+            && tier.has(witness.manifest).await?
         {
             return tier.call(StoreCall::Put { key, contents: Bytes::from_static(MARKER_CONTENTS) }).await.map(drop);
         }
-        let message = format!("the remote store lacks the marker object {key}; check its mount or its bucket");
-        let error = StoreError::new(StoreFault::NoBucket, message);
-        tier.note_store(false, Some(&error));
+        let error = StoreError::foreign(&tier.store, &key);
+        tier.counters.deletions.note(key, self.shard.sys.now(), Some(error.to_string()));
         Err(error)
     }
 
@@ -218,11 +216,4 @@ async fn delete_objects<S: ShardSys>(tier: &RemoteTier<S>, orphan: &Orphan, step
     };
     for_each_at_most(REMOTE_SWEEP_CALLS_MAX, calls, delete).await;
     failure.take().map_or(Ok(()), Err)
-}
-
-async fn exists<S: ShardSys>(tier: &RemoteTier<S>, key: String) -> Result<bool, StoreError> {
-    match tier.call(StoreCall::Get { key, range: None, bytes_max: REMOTE_MANIFEST_BYTES_MAX }).await {
-        Err(error) if error.fault == StoreFault::NotFound => Ok(false),
-        result => result.map(|_| true),
-    }
 }

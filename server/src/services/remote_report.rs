@@ -1,13 +1,11 @@
 //! The state of tiered storage on one shard, for the health report. It makes no call to the store.
 
-use std::cell::RefCell;
-
 use corelane_control::health::{Outage, Remote};
 use corelane_core::limits::REMOTE_COPY_WARNING_MS;
 use corelane_core::remote::METADATA_TOPIC;
 
 use crate::catalog::Catalog;
-use crate::counters::remote::Failing;
+use crate::counters::remote::{Failing, Failures};
 use crate::shard::{Shard, ShardSys};
 
 /// `None` if tiered storage is off.
@@ -16,11 +14,12 @@ pub(super) fn collect<S: ShardSys>(shard: &Shard<S>) -> Option<Remote> {
     let catalog = shard.catalog();
     let now = shard.sys.now();
     let outage = |it: &Failing| Outage::new(now.since_ns(it.since) / 1_000_000, &it.cause);
-    let of_store =
-        |failing: &RefCell<Option<Failing>>| failing.borrow().as_ref().filter(|it| it.holds(now)).map(outage);
+    let of_store = |failures: &Failures| failures.longest(now).map(|(ms, cause)| Outage::new(ms, &cause));
     let mut remote = Remote {
-        reads: of_store(&counters.reads_failing),
-        writes: of_store(&counters.writes_failing),
+        reads: of_store(&counters.reads),
+        writes: of_store(&counters.writes),
+        deletions: of_store(&counters.deletions),
+        foreign: counters.foreign.borrow().as_ref().map(outage),
         metadata: counters.metadata_failing.borrow().as_ref().map(outage),
         is_metadata_expiring: is_metadata_expiring(&catalog),
         ..Remote::default()
@@ -44,7 +43,21 @@ pub(super) fn collect<S: ShardSys>(shard: &Shard<S>) -> Option<Remote> {
 
 /// Whether the shard cannot read the store, or the list of remote segments.
 pub(crate) fn are_reads_failing<S: ShardSys>(shard: &Shard<S>) -> bool {
-    collect(shard).is_some_and(|remote| remote.reads.is_some() || remote.metadata.is_some())
+    let counters = &shard.counters.remote;
+    counters.reads.do_all_fail(shard.sys.now())
+        || counters.foreign.borrow().is_some()
+        || counters.metadata_failing.borrow().is_some()
+}
+
+/// The reason why the store has not passed its check since the start. Call it on shard 0.
+pub(crate) fn first_failure<S: ShardSys>(shard: &Shard<S>) -> Option<String> {
+    let has_list = shard.catalog().topic_by_name(METADATA_TOPIC).is_some();
+    let outcome = shard.remote_tier.as_ref()?.counters.first_check.borrow().clone();
+    match outcome {
+        Some(Ok(is_known)) if is_known || !has_list => None,
+        Some(Err(cause)) => Some(Outage::new(0, &cause).cause),
+        _ => Some("it has not answered yet".to_owned()),
+    }
 }
 
 /// Kafka creates the topic without `retention.bytes`, so a broker's default can apply.

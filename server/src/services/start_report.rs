@@ -6,10 +6,12 @@ use corelane_control::health::StartReport;
 use corelane_core::metadata::operations::NodeState;
 
 use crate::settings::START_NOTICES;
-use crate::shard::calls::FetchingFollowers;
+use crate::shard::calls::{FetchingFollowers, FirstStoreFailure};
+use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 
 pub(crate) async fn collect<S: ShardSys>(shard: &Shard<S>) -> StartReport {
+    let store_failure = shard.call(FIRST_SHARD, FirstStoreFailure).await;
     let catalog = shard.catalog();
     let image = &catalog.image;
     let node = catalog.broker.node_id;
@@ -32,5 +34,6 @@ pub(crate) async fn collect<S: ShardSys>(shard: &Shard<S>) -> StartReport {
         notices: START_NOTICES.get().cloned().unwrap_or_default(),
         is_in_maintenance: image.operations().state(node) == NodeState::Maintenance,
         absent_followers: absent.into_iter().filter(|id| *id != node && runs(*id)).collect(),
+        store_failure,
     }
 }

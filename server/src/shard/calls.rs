@@ -333,6 +333,8 @@ calls! { <File>
     MeasureUsage -> Box<Usage>;
     /// Whether the shard cannot read the remote store, or the list of remote segments.
     RemoteReadsFail -> bool;
+    /// Asks shard 0 why the remote store has not passed its check since the start.
+    FirstStoreFailure -> Option<String>;
     /// Returns the brokers that have fetched a partition that the shard leads.
     FetchingFollowers -> BTreeSet<NodeId>;
     /// Logs the shard's statistics.

@@ -157,9 +157,8 @@ pub(crate) fn start<S: ShardSys>(shard: &Rc<Shard<S>>, leading: &Rc<Leading<S>>)
         uploads: Rc::default(),
         paced_at: Cell::new(None),
     });
-    if shard.sys.shard() == FIRST_SHARD {
-        shard.sys.spawn_as(Class::Background, "first call of the store", Rc::clone(&tiering).try_store());
-    }
+    tiering.tier.check_store.get_or_init(|| Tiering::store_check(Rc::downgrade(&tiering)));
+    shard.sys.spawn_as(Class::Background, "checks of the store", Rc::clone(&tiering).watch_store());
     shard.sys.spawn_as(Class::Background, "tiering", tiering.run());
 }
 

@@ -15,6 +15,9 @@ json_struct! {
     Remote {
         reads: Option<Outage>,
         writes: Option<Outage>,
+        deletions: Option<Outage>,
+        /// The store answers, and is not the cluster's.
+        foreign: Option<Outage>,
         /// Of the topic that lists the remote segments.
         metadata: Option<Outage>,
         /// That topic has compaction or a finite retention on this broker.
@@ -61,9 +64,8 @@ impl Remote {
 
     /// Adds that of another shard.
     pub(super) fn merge(&mut self, other: &Self) {
-        for (own, other) in
-            [(&mut self.reads, &other.reads), (&mut self.writes, &other.writes), (&mut self.metadata, &other.metadata)]
-        {
+        let others = [&other.reads, &other.writes, &other.deletions, &other.foreign, &other.metadata];
+        for (own, other) in self.outages().into_iter().zip(others) {
             if other.as_ref().map(|it| it.duration_ms) > own.as_ref().map(|it| it.duration_ms) {
                 own.clone_from(other);
             }
@@ -77,6 +79,10 @@ impl Remote {
         }
     }
 
+    fn outages(&mut self) -> [&mut Option<Outage>; 5] {
+        [&mut self.reads, &mut self.writes, &mut self.deletions, &mut self.foreign, &mut self.metadata]
+    }
+
     /// Removes the topics that a reader may not see. The texts of errors can name any topic.
     pub fn redact(&mut self, shows_topic: &dyn Fn(&str) -> bool, shows_errors: bool) {
         for affected in [&mut self.missing, &mut self.behind, &mut self.diverged] {
@@ -84,7 +90,7 @@ impl Remote {
         }
         if !shows_errors {
             self.missing_object.clear();
-            for outage in [&mut self.reads, &mut self.writes, &mut self.metadata].into_iter().flatten() {
+            for outage in self.outages().into_iter().flatten() {
                 outage.cause.clear();
             }
         }
@@ -93,6 +99,7 @@ impl Remote {
     /// Each upload begins with a read, so an unreachable store shows only in failing reads.
     fn has_stalled_uploads(&self) -> bool {
         self.behind.partitions > 0
+            || self.foreign.is_some()
             || lasting(&self.reads, REMOTE_STORE_WARNING_MS).is_some()
             || lasting(&self.writes, REMOTE_STORE_WARNING_MS).is_some()
             || lasting(&self.metadata, REMOTE_METADATA_WARNING_MS).is_some()
@@ -143,6 +150,19 @@ pub(super) fn add_findings(nodes: &BTreeMap<NodeId, &Broker>, found: &mut Vec<Fi
     add_outage("Writes to", effect, having(nodes, &|it| lasting(&it.writes, REMOTE_STORE_WARNING_MS)));
     let effect = "Consumers of old records and new replicas wait. So do uploads, and the local disks fill.";
     add_outage("Reads from", effect, having(nodes, &|it| lasting(&it.reads, REMOTE_STORE_WARNING_MS)));
+    let effect = "Expired and deleted records stay in the store.";
+    add_outage("Deletions from", effect, having(nodes, &|it| lasting(&it.deletions, REMOTE_STORE_WARNING_MS)));
+    if let Some((ids, outage)) = having(nodes, &|it| it.foreign.as_ref()) {
+        found.push(Finding::new(
+            Kind::RemoteStoreFailing,
+            &ids,
+            &format!("The remote store of {} is not this cluster's", named("broker", &ids)),
+            &format!("Uploads and consumers of old records wait. The records may be intact.{}", error(&outage.cause)),
+            "Check the mount, the bucket and the key prefix. The manual's page on tiered storage has the steps for a \
+             store that is lost for good. On that broker, this tests its settings:",
+            "check --config FILE",
+        ));
+    }
     add_metadata(nodes, found);
     add_partitions(nodes, found);
 }
@@ -183,12 +203,17 @@ fn add_partitions(nodes: &BTreeMap<NodeId, &Broker>, found: &mut Vec<Finding>) {
         found.push(Finding::new(kind, &ids, &format!("{count} {state}"), &cause, remedy, arguments));
     };
     let object = having(nodes, &|it| Some(&it.missing_object).filter(|text| !text.is_empty()));
+    // A broker with another store may have uploaded the segment there.
+    let remedy = match having(nodes, &|it| it.foreign.as_ref()) {
+        Some(_) => "First give all brokers the cluster's store. Then this lists the gaps:",
+        None => "Restore its objects from a backup, or delete the records up to its end. This lists the gaps:",
+    };
     add(
         Kind::RemoteSegmentMissing,
         |it| &it.missing,
         "with a missing or corrupt remote segment",
         &format!("Consumers wait at its first offset.{}", error(object.map_or("", |(_, text)| text))),
-        "Restore its objects from a backup, or delete the records up to its end. This lists the gaps:",
+        remedy,
         "tiered verify --config FILE",
     );
     add(

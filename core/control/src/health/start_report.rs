@@ -15,6 +15,8 @@ json_struct! {
         is_in_maintenance: bool,
         /// The running brokers that should fetch from it, and have fetched no partition.
         absent_followers: Vec<NodeId>,
+        /// Its remote store has not answered since the start, or is not the cluster's.
+        store_failure: Option<String>,
     }
 }
 

@@ -56,6 +56,9 @@ pub(crate) type SampledSegment = (String, PartitionKey, Arc<RemoteSegment>);
 /// Asks the shard that reads the metadata topic.
 pub(crate) type LoadHistory = Box<dyn Fn(PartitionKey, Freshness) -> LocalBoxFuture<'static, HistoryResult>>;
 
+/// Fails unless the store is the cluster's.
+pub(crate) type CheckStore = Box<dyn Fn() -> LocalBoxFuture<'static, Result<(), StoreError>>>;
+
 /// The object store, as the logs of one shard use it. Only a broker with tiered storage has one.
 pub(crate) struct RemoteTier<S: Sys> {
     sys: S,
@@ -63,6 +66,8 @@ pub(crate) struct RemoteTier<S: Sys> {
     pub(crate) counters: Rc<RemoteCounters>,
     /// The services set it, because they are built on the shard.
     pub(crate) load_history: OnceCell<LoadHistory>,
+    /// Likewise.
+    pub(crate) check_store: OnceCell<CheckStore>,
     cache: RemoteCache<S>,
     installs: Rc<Semaphore>,
 }
@@ -75,33 +80,66 @@ impl<S: Sys> RemoteTier<S> {
             store,
             counters,
             load_history: OnceCell::new(),
+            check_store: OnceCell::new(),
             cache,
             installs: Rc::default(),
         })
     }
 
-    /// Calls the store, and notes whether it works.
+    /// Calls the store. An object is `NotFound` only if the cluster's own store lacks it.
     pub(crate) fn call(&self, call: StoreCall<S::File>) -> LocalBoxFuture<'_, Result<Bytes, StoreError>> {
         Box::pin(async move {
-            let is_read = matches!(call, StoreCall::Get { .. });
+            let StoreCall::Get { key, range, bytes_max } = call else { return self.send(call).await };
+            let get = || self.send(StoreCall::Get { key: key.clone(), range: range.clone(), bytes_max });
+            match (get().await, self.check_store.get()) {
+                (Err(error), Some(check_store)) if error.fault == StoreFault::NotFound => {
+                    check_store().await?;
+                    // The directory may have been mounted just before the check.
+                    get().await
+                }
+                (result, _) => result,
+            }
+        })
+    }
+
+    /// Whether the store has a small object. It does not ask whose store that is.
+    pub(crate) async fn has(&self, key: String) -> Result<bool, StoreError> {
+        match self.send(StoreCall::Get { key, range: None, bytes_max: REMOTE_MANIFEST_BYTES_MAX }).await {
+            Err(error) if error.fault == StoreFault::NotFound => Ok(false),
+            result => result.map(|_| true),
+        }
+    }
+
+    /// Makes one call, and notes whether its kind works.
+    fn send(&self, call: StoreCall<S::File>) -> LocalBoxFuture<'_, Result<Bytes, StoreError>> {
+        Box::pin(async move {
+            let (failures, calls, key) = match &call {
+                StoreCall::Get { key, .. } => (&self.counters.reads, "reads from", key.clone()),
+                StoreCall::Put { key, .. } | StoreCall::Upload { key, .. } => {
+                    (&self.counters.writes, "writes to", key.clone())
+                }
+                StoreCall::Delete { keys } => (&self.counters.deletions, "deletions from", keys.concat()),
+            };
             let result = self.sys.call_store(&self.store, call).await;
             let cause = match result.as_ref().map_err(|error| (error.fault, error)) {
                 Err((StoreFault::Denied | StoreFault::NoBucket | StoreFault::Unavailable, error)) => Some(error),
                 Err((StoreFault::LocalFile, _)) => return result,
                 _ => None,
             };
-            self.note_store(is_read, cause);
+            match (failures.note(key, self.sys.now(), cause.map(ToString::to_string)), cause) {
+                (true, Some(error)) => tracing::warn!(%error, "{calls} the remote store fail; they are tried again"),
+                (true, None) => tracing::info!("{calls} the remote store work again"),
+                (false, _) => {}
+            }
             result
         })
     }
 
-    /// Notes the failure of a read or a write, or its success.
-    pub(crate) fn note_store(&self, is_read: bool, cause: Option<&StoreError>) {
-        let failing = if is_read { &self.counters.reads_failing } else { &self.counters.writes_failing };
-        let calls = if is_read { "reads from" } else { "writes to" };
-        match (note_attempt(failing, self.sys.now(), cause.map(ToString::to_string)), cause) {
-            (true, Some(error)) => tracing::warn!(%error, "{calls} the remote store fail; they are tried again"),
-            (true, None) => tracing::info!("{calls} the remote store work again"),
+    /// Notes that the store is not the cluster's, or that it is.
+    pub(crate) fn note_foreign(&self, cause: Option<&StoreError>) {
+        match (note_attempt(&self.counters.foreign, self.sys.now(), cause.map(ToString::to_string)), cause) {
+            (true, Some(error)) => tracing::error!(%error, "the remote store is not this cluster's"),
+            (true, None) => tracing::info!("the remote store is this cluster's again"),
             (false, _) => {}
         }
     }

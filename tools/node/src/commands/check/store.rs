@@ -9,12 +9,13 @@ use corelane_store::BlockingStore;
 use corelane_tools::support::random::random_bits;
 
 use super::finding::{Finding, Outcome, Unknown};
+use super::own_store::Evidence;
 
 const CONTENTS: &[u8] = b"`corelane check` has written this object. It may be deleted.\n";
 
 /// Tiered storage in a broker's settings.
 pub(super) enum Tiering {
-    On(Arc<StoreConfig>),
+    On(Arc<StoreConfig>, Evidence),
     /// Some of its settings are there, but not its switch.
     Off,
 }
@@ -22,14 +23,14 @@ pub(super) enum Tiering {
 impl Tiering {
     pub(super) fn of(config: &BrokerConfig, notices: &[Notice]) -> Option<Self> {
         match &config.remote {
-            Some(remote) => Some(Self::On(Arc::clone(&remote.store))),
+            Some(remote) => Some(Self::On(Arc::clone(&remote.store), Evidence::of(config))),
             None => notices.iter().any(|notice| notice.message.ends_with(TIERING_IS_OFF)).then_some(Self::Off),
         }
     }
 
     pub(super) fn check(&self, may_write: bool) -> Outcome {
         match self {
-            Self::On(store) => probe(store, may_write),
+            Self::On(store, evidence) => probe(store, evidence, may_write),
             Self::Off => Ok(Finding::note(
                 "not tried, because tiered storage is off",
                 "The other settings of tiered storage have no effect.",
@@ -39,14 +40,15 @@ impl Tiering {
     }
 }
 
-/// Without `may_write`, it only asks for an object that does not exist.
-fn probe(config: &StoreConfig, may_write: bool) -> Outcome {
+/// Without `may_write`, it only reads.
+fn probe(config: &StoreConfig, evidence: &Evidence, may_write: bool) -> Outcome {
     // Nodes may be checked at the same time.
     let bits = random_bits().map_err(|failure| Unknown(failure.to_string()))?;
     let key = format!("{}corelane-check-{bits:032x}", config.key_prefix);
-    let found = BlockingStore::open(config)
-        .map_err(|error| ("opened", error))
-        .and_then(|store| if may_write { write_and_read(&store, &key) } else { look_up(&store, &key) });
+    let found = BlockingStore::open(config).map_err(|error| ("opened", error)).and_then(|store| {
+        let found = if may_write { write_and_read(&store, &key) } else { look_up(&store, &key) }?;
+        evidence.check(config, &store).map(|()| found).map_err(|error| ("used", error))
+    });
     Ok(match found {
         Ok(found) => Finding::fine(format!("{config}: {found}")),
         Err((verb, error)) => Finding::fails(format!("{config} cannot be {verb}"), error.message),

@@ -226,6 +226,7 @@ fn check(config: BrokerConfig, prepared: &Prepared, log: Logging) -> Result<(), 
     if !std::env::var(restart::ALLOWS_LESS_PROTECTION).is_ok_and(|value| value == "true") {
         prepared.protection.check_restart(&config).map_err(|failure| explain(failure.to_string()))?;
     }
+    store::check(&config).map_err(|failure| explain(failure.to_string()))?;
     let settings =
         process::open_settings(config, prepared.cores.len(), log).map_err(|error| explain(error.to_string()))?;
     ports::check(&settings, std::env::var(restart::OWN_PORTS).ok().as_deref())?;

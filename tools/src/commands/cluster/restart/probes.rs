@@ -23,6 +23,7 @@ const METADATA: &str = "metadata";
 /// It answers there or at a bootstrap address, such as a tunnel.
 const BOOTSTRAP: &str = "bootstrap";
 const FOLLOWERS: &str = "followers";
+const STORE: &str = "store";
 /// Precedes a listener that only accepts a connection.
 const TCP: &str = "tcp:";
 
@@ -65,6 +66,7 @@ impl Broker {
             probes.push(if answers { name.clone() } else { format!("{TCP}{name}") });
         }
         probes.extend(self.report.absent_followers.is_empty().then(|| FOLLOWERS.to_owned()));
+        probes.extend(self.report.store_failure.is_none().then(|| STORE.to_owned()));
         probes
     }
 
@@ -72,6 +74,7 @@ impl Broker {
         let name = match probe {
             METADATA | BOOTSTRAP => return Ok(()),
             FOLLOWERS => return self.check_followers(),
+            STORE => return self.check_store(),
             _ => probe.strip_prefix(TCP).unwrap_or(probe),
         };
         let answer = match (self.address_of(name), probe.starts_with(TCP)) {
@@ -98,6 +101,11 @@ impl Broker {
                 listed(ids)
             ))),
         }
+    }
+
+    fn check_store(&self) -> Result<(), Failure> {
+        let failure = self.report.store_failure.as_ref();
+        failure.map_or(Ok(()), |why| Err(Failure::new(format!("it cannot use the remote store: {why}"))))
     }
 
     fn address_of(&self, listener: &str) -> Option<Address> {
