@@ -97,6 +97,8 @@ pub(crate) struct BatchQueue {
     /// Batches that got a retriable error. To keep the order, they are resent first, once nothing is in flight.
     failed: Vec<OutgoingBatch>,
     next_sequence: Sequence,
+    /// The producer id of the last acknowledged batch.
+    acknowledged_id: Option<ProducerId>,
 }
 
 impl BatchQueue {
@@ -142,8 +144,19 @@ impl BatchQueue {
         !self.waiting.is_empty()
     }
 
-    pub(crate) fn in_flight(&self) -> usize {
-        self.in_flight.len()
+    /// Whether another batch may be in flight. The first batch of a producer id goes alone: Kafka takes any sequence
+    /// number from an id that it does not know. If it refused the first batch and took the second, the retry of the
+    /// first would be out of order for good.
+    pub(crate) fn has_room(&self, in_flight_max: usize, identity: Option<ProducerIdentity>) -> bool {
+        let is_first = identity.is_some_and(|identity| self.acknowledged_id != Some(identity.id));
+        self.in_flight.len() < if is_first { 1 } else { in_flight_max }
+    }
+
+    /// Notes that the broker has stored this batch.
+    pub(crate) fn acknowledge(&mut self, batch: &OutgoingBatch) {
+        if let Content::Sealed(sealed) = &batch.content {
+            self.acknowledged_id = Some(sealed.header().producer_id());
+        }
     }
 
     /// Responses are matched to batches by their order, so a new leader gets none while the old one may still answer.

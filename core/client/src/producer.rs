@@ -368,7 +368,8 @@ impl Producer {
         for (key, queue) in &self.queues {
             let is_ready = sending.admits(queue) && queue.ready_at(self.linger_ms()).is_some_and(|at| at <= now);
             let may_send = self.transactions.as_ref().is_none_or(|transactions| transactions.may_send(key));
-            if !is_ready || !may_send || queue.in_flight() >= self.partition_in_flight_max() || blocked.contains(key) {
+            let has_room = queue.has_room(self.partition_in_flight_max(), sending.identity());
+            if !is_ready || !may_send || !has_room || blocked.contains(key) {
                 continue;
             }
             match client.cluster().leader(&key.0, key.1) {
@@ -402,7 +403,7 @@ impl Producer {
         let mut has_ids = true;
         let sendable = self.queues.iter_mut().filter(|(key, queue)| {
             queue.ready_at(0).is_some_and(|at| at <= now)
-                && queue.in_flight() < in_flight_max
+                && queue.has_room(in_flight_max, sending.identity())
                 && self.transactions.as_ref().is_none_or(|transactions| transactions.may_send(key))
                 && sending.admits(queue)
                 && queue.may_go_to(node)
@@ -644,6 +645,7 @@ impl Producer {
             && code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
             && (queue.has_failed() || self.identity == Identity::Wanted);
         if code == ErrorCode::NONE || code == ErrorCode::DUPLICATE_SEQUENCE_NUMBER {
+            queue.acknowledge(&batch);
             return self.deliver(key, batch, Ok(response.base_offset));
         }
         if is_stale_metadata(code) {

@@ -1,6 +1,6 @@
 //! When batches leave and which share a request. Workloads rely on this being as in Kafka's Java client.
 
-use super::fake_broker::{FakeBroker, TOPIC};
+use super::fake_broker::{FakeBroker, Fault, TOPIC};
 use super::world::{Random, World, options};
 use crate::*;
 use corelane_core::base::Timestamp;
@@ -101,4 +101,25 @@ fn a_full_buffer_ends_the_linger_time() {
     assert_eq!(world.append(&mut producer, Some(0), b"b"), Err(AppendError::BufferFull));
     while world.drive(&mut producer) {}
     assert_eq!(ends(&world), [1]);
+}
+
+#[test]
+fn the_first_batch_of_a_partition_goes_alone() {
+    let mut world = connected(1);
+    world.broker.faults.push((ApiKey::Produce, Fault::Refuse(ErrorCode::NOT_LEADER_OR_FOLLOWER)));
+    let mut producer = Producer::new(options());
+    for _ in 0..4 {
+        world.append(&mut producer, Some(0), FILLING).unwrap();
+    }
+    while requests(&world) == 0 {
+        world.drive(&mut producer);
+    }
+    assert_eq!(requests(&world), 1);
+    let deliveries = world.settle(&mut producer);
+    assert!(deliveries.iter().all(|delivery| delivery.result.is_ok()), "{deliveries:?}");
+    for _ in 0..4 {
+        world.append(&mut producer, Some(0), FILLING).unwrap();
+    }
+    world.drive(&mut producer);
+    assert_eq!(ends(&world), [8], "later batches do not wait for each other");
 }

@@ -317,8 +317,9 @@ impl FakePartition {
         assert_eq!((header.base_offset(), header.leader_epoch()), (Offset(0), LeaderEpoch::NONE));
         let count = header.record_count();
         if header.producer_id().0 >= 0 {
-            let (next, known) = self.sequences.entry(header.producer_id().0).or_default();
             let first = header.base_sequence().0;
+            // As in Kafka, an unknown producer may begin with any sequence number.
+            let (next, known) = self.sequences.entry(header.producer_id().0).or_insert((first, BTreeMap::new()));
             if let Some(base) = known.get(&first) {
                 return Ok(*base);
             }
