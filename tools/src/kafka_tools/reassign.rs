@@ -1,7 +1,7 @@
 //! kafka-reassign-partitions.sh and kafka-leader-election.sh. A single node has no leaders to elect, but scripts
 //! that call these tools still get the output that they expect.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Parser, ValueEnum};
@@ -11,7 +11,7 @@ use corelane_core::compact::CompactCollect;
 use serde::{Deserialize, Serialize};
 
 use super::failure_style::{exception, words};
-use super::{Bootstrap, BootstrapOrControllers};
+use super::{Bootstrap, BootstrapOrControllers, java_list};
 use crate::cluster::reassignment::directories::{self, DiskMove, name_directory};
 use crate::cluster::reassignment::disks::Disks;
 use crate::cluster::reassignment::plan::Survey;
@@ -75,6 +75,8 @@ pub(super) struct Reassign {
 
 #[derive(Deserialize)]
 struct TopicsFile {
+    #[serde(default = "only_version")]
+    version: i32,
     topics: Vec<TopicName>,
 }
 
@@ -85,7 +87,7 @@ struct TopicName {
 
 #[derive(Deserialize, Serialize)]
 struct Plan {
-    #[serde(default)]
+    #[serde(default = "only_version")]
     version: i32,
     partitions: Vec<PartitionAssignment>,
 }
@@ -203,6 +205,28 @@ fn read_json<T: serde::de::DeserializeOwned>(path: Option<&Path>) -> Result<T, F
     serde_json::from_str(&read_text(path)?).map_err(|error| wrong(Failure::new(error.to_string())))
 }
 
+/// The version of the files.
+fn only_version() -> i32 {
+    1
+}
+
+fn check_version(version: i32) -> Result<(), Failure> {
+    if version == only_version() { Ok(()) } else { refuse(&format!("Not supported version field value {version}")) }
+}
+
+/// Kafka's tool prints its refusals on the standard output.
+fn refuse(why: &str) -> Result<(), Failure> {
+    line(format!("Error: {why}"))?;
+    Err(Failure::new(why))
+}
+
+/// The items that occur more than once, if there are any.
+fn duplicates<T: Ord + ToString>(items: &[T]) -> Option<Vec<String>> {
+    let mut seen = BTreeSet::new();
+    let repeated = items.iter().filter(|item| !seen.insert(*item)).collect_set();
+    (!repeated.is_empty()).then(|| repeated.into_iter().map(T::to_string).collect())
+}
+
 fn write_json(plan: &Plan) -> Result<(), Failure> {
     line(serde_json::to_string(plan).map_err(|error| Failure::new(error.to_string()))?)
 }
@@ -226,6 +250,7 @@ impl Reassign {
             return self.generate(admin);
         }
         let plan: Plan = read_json(self.reassignment_json_file.as_deref())?;
+        check_version(plan.version)?;
         match () {
             () if self.execute => self.execute(admin, &plan),
             () if self.verify => self.verify(admin, &plan),
@@ -234,6 +259,13 @@ impl Reassign {
     }
 
     fn execute(&self, admin: &mut Admin, plan: &Plan) -> Result<(), Failure> {
+        let partitions = plan_partitions(plan);
+        if partitions.is_empty() {
+            return refuse("Partition reassignment list cannot be empty");
+        }
+        if let Some(twice) = duplicates(&partitions) {
+            return refuse(&format!("Partition reassignment contains duplicate topic partitions: {}", twice.join(",")));
+        }
         let there: Vec<i32> = admin.brokers()?.into_iter().map(|node| node.0).collect();
         let mut wanted = plan.partitions.iter().flat_map(|assignment| &assignment.replicas);
         if let Some(id) = wanted.find(|id| !there.contains(id)) {
@@ -247,7 +279,6 @@ impl Reassign {
             line(format!("Error: {why}"))?;
             return Err(Failure::new("partitions are being moved already; --additional moves these too"));
         }
-        let partitions = plan_partitions(plan);
         let (current, disks) = current(admin, &partitions)?;
         Self::check_replicas(plan, &current)?;
         let disk_moves = prepare_directories(admin, plan, &disks)?;
@@ -301,7 +332,7 @@ impl Reassign {
                 "there is no such partition"
             } else if replicas.is_empty() {
                 "its list of replicas cannot be empty"
-            } else if (1..replicas.len()).any(|place| replicas[..place].contains(&replicas[place])) {
+            } else if duplicates(replicas).is_some() {
                 "its list of replicas names a broker twice"
             } else {
                 continue;
@@ -367,7 +398,14 @@ impl Reassign {
 
     fn generate(&self, admin: &mut Admin) -> Result<(), Failure> {
         let wanted: TopicsFile = read_json(self.topics_to_move_json_file.as_deref())?;
+        check_version(wanted.version)?;
         let names: Vec<String> = wanted.topics.into_iter().map(|each| each.topic).collect();
+        if let Some(twice) = duplicates(&self.broker_list) {
+            return refuse(&format!("Broker list contains duplicate entries: {}", java_list(twice)));
+        }
+        if let Some(twice) = duplicates(&names) {
+            return refuse(&format!("List of topics to reassign contains duplicate entries: {}", java_list(twice)));
+        }
         let there: Vec<i32> = admin.brokers()?.into_iter().map(|node| node.0).collect();
         let targets: Vec<i32> = self.broker_list.iter().copied().filter(|id| there.contains(id)).collect();
         let partitions = admin.partitions_of(&names)?;
@@ -529,6 +567,10 @@ impl LeaderElection {
             }
             _ => None,
         };
+        if let Some(twice) = wanted.as_deref().and_then(duplicates) {
+            let twice = java_list(twice);
+            return Err(Failure::new(format!("Replica election data contains duplicate partitions: {twice}")));
+        }
         let named = wanted.as_ref().map(|all| all.iter().map(TopicPartition::as_pair).collect());
         let request = admin::elect_leaders(self.election_type as i8, named, CHANGE_TIMEOUT_MS).once();
         let response = self.bootstrap.admin()?.run(request)?;
