@@ -1,4 +1,4 @@
-//! The consumer protocol of classic groups: subscriptions, assignments, and the `range` assignor.
+//! The consumer protocol of classic groups: subscriptions, assignments, and the simple assignors.
 //!
 //! The broker relays these bytes without parsing them. They must match those of Kafka's own clients, because different
 //! clients can share a group.
@@ -43,6 +43,11 @@ fn read<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
 pub enum Assignor {
     /// Assigns contiguous ranges of each topic. Members revoke all partitions before they rejoin.
     Range,
+    /// Deals the partitions of all topics out in turn. Members revoke all partitions before they rejoin.
+    RoundRobin,
+    /// Balances the partitions, for a group whose other members offer only `sticky`. Members revoke all partitions
+    /// before they rejoin, and ours neither claim their former ones nor honour such claims.
+    Sticky,
     /// Members keep their partitions as far as the balance allows (KIP-429).
     CooperativeSticky,
 }
@@ -53,6 +58,8 @@ impl Assignor {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Range => "range",
+            Self::RoundRobin => "roundrobin",
+            Self::Sticky => "sticky",
             Self::CooperativeSticky => "cooperative-sticky",
         }
     }
@@ -177,6 +184,25 @@ pub fn range_assignment(
     assigned
 }
 
+/// Kafka's `roundrobin` assignor. Each partition goes to the next member that subscribes to its topic.
+pub(crate) fn round_robin_assignment(
+    members: &BTreeMap<String, Subscription>,
+    partition_counts: &BTreeMap<String, i32>,
+) -> BTreeMap<String, Assignment> {
+    let mut assigned: BTreeMap<String, Assignment> =
+        members.keys().map(|member| (member.clone(), Assignment::new())).collect_map();
+    let mut turns = members.iter().cycle();
+    for (topic, count) in partition_counts {
+        for index in 0..*count {
+            let taker = turns.by_ref().take(members.len()).find(|(_, wanted)| wanted.topics.contains(topic));
+            if let Some(assignment) = taker.and_then(|(member, _)| assigned.get_mut(member)) {
+                assignment.entry(topic.clone()).or_default().push(PartitionIndex(index));
+            }
+        }
+    }
+    assigned
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -206,6 +232,17 @@ mod tests {
         assert_eq!(of("z"), ["b3"]);
         assert!(range_assignment(&members(&[]), &counts).is_empty());
         assert!(range_assignment(&members(&[("x", &["none"])]), &counts)["x"].is_empty());
+    }
+
+    #[test]
+    fn turns_are_those_of_kafka() {
+        let counts: BTreeMap<String, i32> = [("a".to_owned(), 3), ("b".to_owned(), 4), ("c".to_owned(), 1)].into();
+        let group = members(&[("x", &["a", "b"]), ("y", &["a", "b"]), ("z", &["b"])]);
+        let assigned = round_robin_assignment(&group, &counts);
+        let of = |member: &str| flat(&assigned[member]).iter().map(|(t, p)| format!("{t}{p}")).collect::<Vec<_>>();
+        assert_eq!(of("x"), ["a0", "a2", "b2"]);
+        assert_eq!(of("y"), ["a1", "b0", "b3"]);
+        assert_eq!(of("z"), ["b1"]);
     }
 
     #[test]

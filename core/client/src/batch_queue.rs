@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 
 use super::delivery::{RecordId, RecordToSend};
+use super::metrics::ProducerMetrics;
 use corelane_core::base::{Monotonic, NodeId, ProducerEpoch, ProducerId, Sequence};
 use corelane_core::record::header::HEADER_BYTES;
 use corelane_core::record::{Batch, BatchBuilder, BatchOptions, CodecError, Compression, Header};
@@ -188,15 +189,21 @@ impl BatchQueue {
     /// Seals the first batch and moves it in flight. With an identity, it gets the partition's next sequence number.
     pub(crate) fn take(
         &mut self,
+        now: Monotonic,
         identity: Option<ProducerIdentity>,
         is_transactional: bool,
+        metrics: &mut ProducerMetrics,
     ) -> Option<Result<Batch, (OutgoingBatch, CodecError)>> {
         let mut batch = self.waiting.pop_front()?;
         let sealed = match std::mem::replace(&mut batch.content, Content::Spent) {
-            Content::Sealed(sealed) => sealed,
+            Content::Sealed(sealed) => {
+                metrics.retried_records += batch.records.len() as u64;
+                sealed
+            }
             Content::Spent => return None,
             Content::Open(mut builder) => {
                 let count = builder.record_count();
+                let plain_bytes = builder.size_bytes() - HEADER_BYTES;
                 if let Some(identity) = identity {
                     builder.set_producer(identity.id, identity.epoch, self.next_sequence);
                     builder.set_transactional(is_transactional);
@@ -204,12 +211,16 @@ impl BatchQueue {
                 match builder.build() {
                     Ok(sealed) => {
                         self.next_sequence = self.next_sequence.plus(count);
+                        let compressed_bytes = sealed.bytes().len() - HEADER_BYTES;
+                        metrics.compression_rate.record(compressed_bytes as f64 / plain_bytes as f64);
                         sealed
                     }
                     Err(error) => return Some(Err((batch, error))),
                 }
             }
         };
+        metrics.batch_bytes.record(sealed.bytes().len() as f64);
+        metrics.queue_ms.record_time(batch.created, now);
         batch.content = Content::Sealed(sealed.clone());
         self.in_flight.push_back(batch);
         Some(Ok(sealed))

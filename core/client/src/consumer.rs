@@ -14,6 +14,7 @@ use super::connection::Answer;
 use super::error::is_stale_metadata;
 use super::fetch_session::{FetchSession, PartitionKey, Wanted};
 use super::fetched::{ConsumerError, ConsumerOptions, CorruptBatch, FetchedBatch, IsolationLevel, StartOffset};
+use super::metrics::FetchMetrics;
 use super::request::{RequestError, RequestId, Target};
 use corelane_core::base::{Monotonic, NodeId, Offset, PartitionIndex};
 use corelane_core::limits::{UNAVAILABLE_PARTITION_MS, UNKNOWN_TOPIC_MS_MAX};
@@ -64,7 +65,7 @@ struct PartitionState {
 #[derive(Debug)]
 enum Sent {
     Offsets { partitions: Vec<PartitionKey> },
-    Fetch { node: NodeId },
+    Fetch { node: NodeId, at: Monotonic },
 }
 
 #[derive(Debug)]
@@ -84,6 +85,7 @@ pub struct Consumer {
     unavailable: BTreeMap<PartitionKey, ErrorCode>,
     /// Positions that no batch tells, until the caller polls them.
     moved: BTreeMap<PartitionKey, Offset>,
+    metrics: FetchMetrics,
 }
 
 impl Consumer {
@@ -101,7 +103,13 @@ impl Consumer {
             errors: VecDeque::new(),
             unavailable: BTreeMap::new(),
             moved: BTreeMap::new(),
+            metrics: FetchMetrics::default(),
         }
+    }
+
+    #[must_use]
+    pub fn metrics(&self) -> FetchMetrics {
+        self.metrics
     }
 
     /// Adds a partition. [`Client::want_topic`] must have been called for its topic.
@@ -354,7 +362,7 @@ impl Consumer {
         session.build_request(&mut request, self.options.partition_bytes_max);
         let version_max = if session.is_by_id() { i16::MAX } else { FETCH_BY_NAME_VERSION_MAX };
         let options = SendOptions { version_max, ..SendOptions::default() };
-        self.sent.insert(client.send_with(now, Target::Node(node), request, options), Sent::Fetch { node });
+        self.sent.insert(client.send_with(now, Target::Node(node), request, options), Sent::Fetch { node, at: now });
     }
 
     fn mark_listing_offsets(&mut self, keys: impl Iterator<Item = PartitionKey>) -> Vec<PartitionKey> {
@@ -389,7 +397,7 @@ impl Consumer {
                 self.handle_offsets(now, client, &partitions, result);
                 self.due.extend(partitions);
             }
-            Sent::Fetch { node } => self.handle_fetch(now, client, node, result),
+            Sent::Fetch { node, at } => self.handle_fetch(now, client, node, at, result),
         }
         Ok(())
     }
@@ -435,6 +443,7 @@ impl Consumer {
         now: Monotonic,
         client: &mut Client,
         node: NodeId,
+        sent_at: Monotonic,
         result: Result<Answer, RequestError>,
     ) {
         let session = self.sessions.entry(node).or_default();
@@ -445,6 +454,8 @@ impl Consumer {
             failed => return self.handle_failed_fetch(now, client, node, failed.map(|response| response.error_code)),
         };
         session.requester.answered(response.session_id);
+        self.metrics.latency_ms.record_time(sent_at, now);
+        self.metrics.throttle_ms.record(response.throttle_time_ms.into());
         let mut news = Vec::new();
         for topic in response.responses {
             let Some(name) = session.name_of(&topic) else { continue };
@@ -454,10 +465,14 @@ impl Consumer {
         if let Some((key, _)) = news.iter().rfind(|(_, part)| part.records.as_ref().is_some_and(|it| !it.is_empty())) {
             session.last_served = Some(key.clone());
         }
+        let earlier = self.fetched.len();
         for (key, part) in news {
             self.handle_partition(now, client, &key, part);
             self.due.insert(key);
         }
+        let batches = || self.fetched.iter().skip(earlier);
+        self.metrics.bytes.record(batches().map(|each| each.records_bytes() as f64).sum());
+        self.metrics.records.record(batches().map(|each| f64::from(each.batch.header().record_count())).sum());
     }
 
     /// Handles a fetch that got no response, or a top-level error.
@@ -541,6 +556,7 @@ impl Consumer {
             self.moved.insert(key.clone(), next);
         }
         state.position = Position::At(next);
+        self.metrics.lag.record(state.end.map_or(0, |end| end.0.saturating_sub(next.0).max(0)) as f64);
         if let Some(reason) = failure {
             self.give_up(key, ConsumerError::Corrupt { offset: next, reason });
         }

@@ -139,6 +139,11 @@ impl FetchedBatch {
         }
     }
 
+    /// The size of all its records, after decompression.
+    pub(crate) fn records_bytes(&self) -> usize {
+        self.opened.len()
+    }
+
     /// The records from the fetch offset on, with their offsets and timestamps.
     pub fn records(&self) -> impl Iterator<Item = (Offset, Timestamp, Record<'_>)> {
         let header = *self.batch.header();

@@ -19,6 +19,7 @@ mod fetched;
 mod header_line;
 mod member;
 mod metadata;
+mod metrics;
 mod partitioner;
 mod producer;
 mod request;
@@ -44,6 +45,7 @@ pub use fetched::{ConsumerError, ConsumerOptions, CorruptBatch, FetchedBatch, Is
 pub use header_line::{EMPTY_HEADER_NAME, HeaderLineError, parse_header_line};
 pub use member::{AssignedPartition, GroupMember, MemberError, MemberEvent, MemberOptions};
 pub use metadata::{Address, AddressError, ClusterMetadata, PartitionMetadata, TopicMetadata};
+pub use metrics::{FetchMetrics, ProducerMetrics, Samples};
 pub use partitioner::{StickyPartition, murmur2, partition_of_key};
 pub use producer::Producer;
 pub use request::{RequestError, RequestId, Target};

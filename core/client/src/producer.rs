@@ -12,6 +12,7 @@ use super::connection::Answer;
 use super::delivery::{Acks, AppendError, Delivery, DeliveryError, ProducerOptions, RecordId, RecordToSend};
 use super::error::{check, is_stale_metadata};
 use super::metadata::TopicMetadata;
+use super::metrics::ProducerMetrics;
 use super::partitioner::{StickyPartition, partition_of_key};
 use super::request::{RequestError, RequestId, Target};
 use super::shared_name::SharedName;
@@ -34,6 +35,7 @@ type PartitionKey = (SharedName, PartitionIndex);
 #[derive(Debug)]
 struct SentRequest {
     node: NodeId,
+    at: Monotonic,
     partitions: Vec<PartitionKey>,
 }
 
@@ -110,6 +112,9 @@ pub struct Producer {
     is_flushing: bool,
     /// The last record found the buffer full, so lingering would add none.
     is_exhausted: bool,
+    /// The time of the last `advance`, if it found the buffer exhausted.
+    exhausted_at: Option<Monotonic>,
+    metrics: ProducerMetrics,
 }
 
 impl Producer {
@@ -135,6 +140,8 @@ impl Producer {
             last_error: None,
             is_flushing: false,
             is_exhausted: false,
+            exhausted_at: None,
+            metrics: ProducerMetrics::default(),
         }
     }
 
@@ -262,6 +269,11 @@ impl Producer {
         self.last_error.as_deref()
     }
 
+    #[must_use]
+    pub fn metrics(&self) -> ProducerMetrics {
+        self.metrics
+    }
+
     fn linger_ms(&self) -> u64 {
         let is_ending = self.transactions.as_ref().is_some_and(Transactions::is_ending);
         if self.is_flushing || self.is_exhausted || is_ending { 0 } else { self.options.linger_ms }
@@ -285,6 +297,9 @@ impl Producer {
 
     /// Sends the batches that are due, and fails those that have expired.
     pub fn advance(&mut self, now: Monotonic, client: &mut Client) {
+        if let Some(since) = std::mem::replace(&mut self.exhausted_at, self.is_exhausted.then_some(now)) {
+            self.metrics.buffer_wait_ms.record_time(since, now);
+        }
         if self.queues.len() > 1 {
             self.parked.extend(self.queues.extract_if(.., |_, queue| queue.is_empty()));
         }
@@ -401,6 +416,7 @@ impl Producer {
         let mut partitions: Vec<PartitionKey> = Vec::new();
         let mut unfit: Vec<(PartitionKey, OutgoingBatch)> = Vec::new();
         let mut has_ids = true;
+        let mut records = 0.0;
         let sendable = self.queues.iter_mut().filter(|(key, queue)| {
             queue.ready_at(0).is_some_and(|at| at <= now)
                 && queue.has_room(in_flight_max, sending.identity())
@@ -411,7 +427,7 @@ impl Producer {
         });
         for (key, queue) in oldest_that_fit(sendable.collect(), self.options.request_bytes_max, linger_ms) {
             queue.sent_to = Some(node);
-            let batch = match queue.take(sending.identity(), self.transactions.is_some()) {
+            let batch = match queue.take(now, sending.identity(), self.transactions.is_some(), &mut self.metrics) {
                 Some(Ok(batch)) => batch,
                 Some(Err((batch, _))) => {
                     unfit.push((key.clone(), batch));
@@ -419,6 +435,7 @@ impl Producer {
                 }
                 None => continue,
             };
+            records += f64::from(batch.header().record_count());
             let data = PartitionProduceData { index: key.1.0, records: Some(batch.bytes().clone()) };
             partitions.push(key.clone());
             match topics.last_mut().filter(|topic| topic.name == *key.0) {
@@ -457,7 +474,8 @@ impl Producer {
             timeout_ms: None,
         };
         let id = client.send_with(now, Target::Node(node), request, options);
-        self.sent.insert(id, SentRequest { node, partitions });
+        self.sent.insert(id, SentRequest { node, at: now, partitions });
+        self.metrics.request_records.record(records);
         *self.in_flight.entry(node).or_insert(0) += 1;
     }
 
@@ -518,6 +536,8 @@ impl Producer {
         } else {
             match result.and_then(|answer| answer.decode::<ProduceRequest>().map_err(RequestError::Malformed)) {
                 Ok(response) => {
+                    self.metrics.request_latency_ms.record_time(sent.at, now);
+                    self.metrics.throttle_ms.record(response.throttle_time_ms.into());
                     let mut parts = BTreeMap::new();
                     for topic in response.responses {
                         let name = self.name_of(client, &sent, &topic.name, topic.topic_id);

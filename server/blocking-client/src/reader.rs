@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use corelane_client::{
-    Consumer, ConsumerError, ConsumerOptions, ErrorCode, FetchedBatch, GroupMember, MemberError, MemberEvent,
-    MemberOptions, StartOffset,
+    Consumer, ConsumerError, ConsumerOptions, ErrorCode, FetchMetrics, FetchedBatch, GroupMember, MemberError,
+    MemberEvent, MemberOptions, StartOffset,
 };
 use corelane_core::base::{LeaderEpoch, Monotonic, Offset, PartitionIndex};
 
@@ -37,6 +37,8 @@ pub struct GroupReader {
     rebalancing_ns: u64,
     /// The polled batches that are not consumed to their end. No position beyond them may be committed.
     unfinished: u64,
+    /// The metrics of the consumers that were replaced.
+    earlier_metrics: FetchMetrics,
 }
 
 impl GroupReader {
@@ -51,6 +53,7 @@ impl GroupReader {
             unassigned_since: Some(now),
             rebalancing_ns: 0,
             unfinished: 0,
+            earlier_metrics: FetchMetrics::default(),
         }
     }
 
@@ -95,7 +98,7 @@ impl GroupReader {
     fn take(&mut self, event: MemberEvent, now: Monotonic) {
         match event {
             MemberEvent::Revoked => {
-                self.consumer = Consumer::new(self.options);
+                self.stop_fetching();
                 self.unassigned_since.get_or_insert(now);
             }
             MemberEvent::GivenBack(partitions) => {
@@ -170,8 +173,19 @@ impl GroupReader {
 
     pub fn begin_leaving(&mut self) {
         self.member.leave();
-        // Stops fetching.
+        self.stop_fetching();
+    }
+
+    fn stop_fetching(&mut self) {
+        self.earlier_metrics = self.metrics();
         self.consumer = Consumer::new(self.options);
+    }
+
+    #[must_use]
+    pub fn metrics(&self) -> FetchMetrics {
+        let mut metrics = self.earlier_metrics;
+        metrics.add(&self.consumer.metrics());
+        metrics
     }
 
     pub fn has_left(&self) -> bool {

@@ -1,7 +1,10 @@
 //! Builds the requests that a group member sends to its coordinator.
 
 use super::{GroupMember, MemberError, Phase, Sent, partition_counts};
-use crate::assignor::{Assignment, Assignor, Subscription, encode_assignment, encode_subscription, range_assignment};
+use crate::assignor::{
+    Assignment, Assignor, Subscription, encode_assignment, encode_subscription, range_assignment,
+    round_robin_assignment,
+};
 use crate::cluster::{Client, SendOptions};
 use crate::request::{RequestError, Target};
 use crate::sticky::cooperative_sticky_assignment;
@@ -51,7 +54,7 @@ impl GroupMember {
         let protocol = |assignor: &Assignor| {
             // Only a cooperative member still has partitions here.
             let owned = match assignor {
-                Assignor::Range => Assignment::new(),
+                Assignor::Range | Assignor::RoundRobin | Assignor::Sticky => Assignment::new(),
                 Assignor::CooperativeSticky => self.assigned.clone(),
             };
             let generation = if owned.is_empty() { -1 } else { self.generation };
@@ -94,6 +97,13 @@ impl GroupMember {
             let counts = partition_counts(client, wanted);
             let shares = match self.assignor {
                 Assignor::Range => range_assignment(members, &counts),
+                Assignor::RoundRobin => round_robin_assignment(members, &counts),
+                Assignor::Sticky => {
+                    // All partitions are revoked, so none has to wait for its former owner.
+                    let mut members = members.clone();
+                    members.values_mut().for_each(|member| member.owned.clear());
+                    cooperative_sticky_assignment(&members, &counts)
+                }
                 Assignor::CooperativeSticky => cooperative_sticky_assignment(members, &counts),
             };
             for (member, partitions) in shares {
