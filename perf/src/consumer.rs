@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use corelane_blocking_client::driver::{Cluster, Traffic};
 use corelane_blocking_client::reader::{GroupReader, ReadError};
-use corelane_client::{ConsumerOptions, FetchedBatch, MemberOptions, RequestError, StartOffset};
+use corelane_client::{ConsumerOptions, FetchMetrics, FetchedBatch, MemberOptions, RequestError, StartOffset};
 
 use crate::payload::Text;
 use crate::report::{Report, Window, pace};
@@ -96,7 +96,9 @@ impl Consumed {
         self.seconds - self.rebalance_seconds
     }
 
-    fn since(&self, before: &Self) -> Self {
+    /// The part of this total that came after the total `before`.
+    #[must_use]
+    pub fn since(&self, before: &Self) -> Self {
         Self {
             records: self.records - before.records,
             bytes: self.bytes - before.bytes,
@@ -164,6 +166,7 @@ pub struct Read {
     pub total: Consumed,
     pub windows: Vec<Window>,
     pub traffic: Traffic,
+    pub metrics: FetchMetrics,
 }
 
 /// Reads until all records are consumed, or none has arrived for `patience_ms`. Calls `interim` periodically with the
@@ -189,14 +192,18 @@ pub fn run(load: &ConsumerLoad, mut interim: impl FnMut(&Consumed, &Consumed)) -
     });
     let (course, ends) = workers::run(&load.placement, load.consumers, sampler, |slot| consume(&shared, slot))?;
     let mut traffic = Traffic::default();
-    ends.iter().for_each(|(_, its_traffic)| traffic.add(its_traffic));
-    let last_at = ends.iter().map(|(read_until, _)| *read_until).max().unwrap_or(begun);
+    let mut metrics = FetchMetrics::default();
+    for (_, its_traffic, its_metrics) in &ends {
+        traffic.add(its_traffic);
+        metrics.add(its_metrics);
+    }
+    let last_at = ends.iter().map(|(read_until, ..)| *read_until).max().unwrap_or(begun);
     let total = Consumed { seconds: (last_at - begun).as_secs_f64(), ..shared.consumed(&course.total) };
-    Ok(Read { total, windows: course.windows, traffic })
+    Ok(Read { total, windows: course.windows, traffic, metrics })
 }
 
-/// Runs one member. Returns the time at which it stopped reading, and its socket traffic.
-fn consume(shared: &Shared<'_>, slot: &Slot<'_>) -> Result<(Instant, Traffic), ConsumerLoadError> {
+/// Runs one member. Returns the time at which it stopped reading, its socket traffic and its metrics.
+fn consume(shared: &Shared<'_>, slot: &Slot<'_>) -> Result<(Instant, Traffic, FetchMetrics), ConsumerLoadError> {
     let load = shared.load;
     let mut driver = load.cluster.driver();
     let begun = driver.now();
@@ -231,7 +238,7 @@ fn consume(shared: &Shared<'_>, slot: &Slot<'_>) -> Result<(Instant, Traffic), C
     let read_until = Instant::now() - Duration::from_nanos(idle_ns);
     let deadline = driver.now().plus_ms(LEAVE_MS);
     reader.leave(&mut driver, deadline)?;
-    Ok((read_until, driver.traffic()))
+    Ok((read_until, driver.traffic(), reader.metrics()))
 }
 
 /// Counts the records of a batch, up to the number that remain to be read.

@@ -43,7 +43,7 @@ pub struct EndToEndLoad {
     pub duration: Option<Duration>,
     /// The number of unmeasured records before them.
     pub warmup_records: u64,
-    /// Bytes of each value, at least [`NUMBER_BYTES`].
+    /// Bytes of each value. Fewer than [`NUMBER_BYTES`] need a load without a rate, whose records arrive in order.
     pub record_bytes: usize,
     pub keys: Keys,
     /// Bytes of each key.
@@ -107,11 +107,16 @@ pub struct Arrived {
     pub steady: Report,
 }
 
-/// Sends all records and waits for them. Calls `interim` periodically with the arrivals since the last call.
+/// Sends all records and waits for them. Calls `interim` periodically with the arrivals since the last call, and
+/// `each` with the number and the latency of every arrival.
 ///
 /// # Errors
 /// A record was refused, lost or changed, or the cluster cannot be reached.
-pub fn run(load: &EndToEndLoad, interim: impl FnMut(&Report)) -> Result<Arrived, EndToEndError> {
+pub fn run(
+    load: &EndToEndLoad,
+    interim: impl FnMut(&Report),
+    each: &dyn Fn(u64, Duration),
+) -> Result<Arrived, EndToEndError> {
     let mut driver = load.cluster.driver();
     let (sender, arrivals) = channel();
     let waker = driver.waker();
@@ -128,7 +133,7 @@ pub fn run(load: &EndToEndLoad, interim: impl FnMut(&Report)) -> Result<Arrived,
             });
         }
         let outcome = match load.placement.settle(0) {
-            Ok(()) => write(load, &mut driver, &arrivals, Sampler::new(load.interval, interim)),
+            Ok(()) => write(load, &mut driver, &arrivals, Sampler::new(load.interval, interim), each),
             Err(error) => Err(error.into()),
         };
         is_over.store(true, Ordering::Release);
@@ -149,6 +154,7 @@ fn read(
     let mut consumer = Consumer::new(load.consumer);
     let mut is_ready = false;
     let expected = value(0, load.record_bytes);
+    let mut received = 0;
     while !is_over.load(Ordering::Acquire) {
         if consumer.partition_count() == 0
             && let Some(Ok(topic)) = driver.client.cluster().topic(&load.topic)
@@ -172,8 +178,11 @@ fn read(
             let now = Instant::now();
             for (_, _, record) in batch.records() {
                 let value = record.value.unwrap_or_default();
-                let number = value.first_chunk().map_or(u64::MAX, |number| u64::from_be_bytes(*number));
-                let is_whole = value.get(NUMBER_BYTES..) == expected.get(NUMBER_BYTES..);
+                let (number, is_whole) = match value.split_first_chunk::<NUMBER_BYTES>() {
+                    Some((number, rest)) => (u64::from_be_bytes(*number), Some(rest) == expected.get(NUMBER_BYTES..)),
+                    None => (received, value == expected.as_slice()),
+                };
+                received += 1;
                 // The receiver is gone once the load has ended.
                 let _ = sender.send(Arrival::Record(number, now, index, is_whole));
                 // With a rate, an arrival triggers no send, so the writer need not wake.
@@ -208,6 +217,7 @@ struct Awaited {
 /// The writer's record of arrivals.
 struct Arrivals<'a> {
     load: &'a EndToEndLoad,
+    each: &'a dyn Fn(u64, Duration),
     ready_readers: usize,
     /// Set when all readers are ready.
     begun: Option<Instant>,
@@ -245,6 +255,7 @@ impl Arrivals<'_> {
         }
         self.count += 1;
         let latency = at.saturating_duration_since(due);
+        (self.each)(number, latency);
         self.window.add(self.load.record_bytes, latency);
         if number >= self.load.warmup_records {
             let (first, last) = self.span.unwrap_or((due, at));
@@ -261,6 +272,7 @@ fn write(
     driver: &mut Driver,
     arrivals: &Receiver<Arrival>,
     mut sampler: Sampler<impl FnMut(&Report)>,
+    each: &dyn Fn(u64, Duration),
 ) -> Result<Arrived, EndToEndError> {
     let mut producer = Producer::new(load.producer);
     driver.client.want_topic(&load.topic);
@@ -268,6 +280,7 @@ fn write(
     let arrivals_of = |records: u64| records.saturating_mul(load.readers as u64);
     let mut come = Arrivals {
         load,
+        each,
         ready_readers: 0,
         begun: None,
         awaited: BTreeMap::new(),
@@ -305,7 +318,7 @@ fn write(
                 next_due = Some(due - now);
                 break;
             }
-            value.splice(..NUMBER_BYTES, sent.to_be_bytes());
+            write_number(&mut value, sent);
             let key = keys.make(sent);
             let record = RecordToSend { timestamp: wall_clock(), key, value: Some(&value), headers: &headers };
             // Without linger no batch fills up, so the sticky partitioner would never switch partitions.
@@ -353,8 +366,16 @@ fn write(
 
 /// The value of a record: its number, then a pattern that reveals truncation or shifting.
 fn value(number: u64, bytes: usize) -> Vec<u8> {
-    let rest = (NUMBER_BYTES..bytes).map(|at| b'A' + (at % 23) as u8);
-    number.to_be_bytes().into_iter().chain(rest).collect()
+    let mut value: Vec<u8> = (0..bytes).map(|at| b'A' + (at % 23) as u8).collect();
+    write_number(&mut value, number);
+    value
+}
+
+/// A value that is too short gets no number.
+fn write_number(value: &mut [u8], number: u64) {
+    if let Some(head) = value.first_chunk_mut::<NUMBER_BYTES>() {
+        *head = number.to_be_bytes();
+    }
 }
 
 #[cfg(test)]
@@ -365,6 +386,7 @@ mod tests {
     fn values_have_their_number_and_length() {
         assert_eq!(value(7, 8), 7_u64.to_be_bytes());
         assert_eq!(value(7, 100).len(), 100);
+        assert_eq!(value(7, 3), b"ABC");
         assert_ne!(value(7, 100)[8..], value(7, 101)[8..]);
     }
 }

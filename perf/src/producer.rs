@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use corelane_blocking_client::driver::{Cluster, Driver, Traffic};
 use corelane_client::{
-    Acks, AppendError, Delivery, DeliveryError, ErrorCode, Producer, ProducerOptions, RecordToSend, RequestError,
-    TransactionOptions,
+    Acks, AppendError, Delivery, DeliveryError, ErrorCode, Producer, ProducerMetrics, ProducerOptions, RecordToSend,
+    RequestError, TransactionOptions,
 };
 use corelane_core::base::Monotonic;
 use corelane_core::record::Header;
@@ -56,6 +56,8 @@ pub struct ProducerLoad {
     pub options: ProducerOptions,
     /// If set, all records are sent in consecutive transactions.
     pub transactions: Option<TransactionLoad>,
+    /// A record that fails is counted in [`Produced::failed`], and does not end the load.
+    pub skips_failed: bool,
 }
 
 /// Transactions of a load.
@@ -99,6 +101,36 @@ pub struct Produced {
     /// The records after the warm-up. Its time starts when the first of them was due.
     pub steady: Report,
     pub traffic: Traffic,
+    pub metrics: ProducerMetrics,
+    pub failed: Failed,
+}
+
+/// The records that were refused or not acknowledged. No report includes them.
+#[derive(Clone, Debug, Default)]
+pub struct Failed {
+    pub records: u64,
+    /// The error of one of them.
+    pub error: Option<LoadError>,
+}
+
+impl Failed {
+    /// Counts records, or returns their error if it ends the load.
+    fn count(&mut self, load: &ProducerLoad, records: usize, error: LoadError) -> Result<(), LoadError> {
+        if !load.skips_failed {
+            return Err(error);
+        }
+        self.records += records as u64;
+        self.error.get_or_insert(error);
+        Ok(())
+    }
+}
+
+/// The result of one producer.
+struct ShareResult {
+    steady: Report,
+    traffic: Traffic,
+    metrics: ProducerMetrics,
+    failed: Failed,
 }
 
 /// Sends the whole load. Calls `interim` periodically with the records acknowledged since the last call.
@@ -110,12 +142,21 @@ pub fn run(load: &ProducerLoad, interim: impl FnMut(&Report)) -> Result<Produced
     let sampler = Sampler::new(load.interval, interim);
     let threads = load.threads.min(usize::try_from(load.producers).unwrap_or(usize::MAX));
     let (course, shares) = workers::run(&load.placement, threads, sampler, |slot| produce(load, &text, slot, threads))?;
-    let (mut steady, mut traffic) = (Report::new(), Traffic::default());
-    for (its_steady, its_traffic) in shares.iter().flatten() {
-        steady.merge(its_steady);
-        traffic.add(its_traffic);
+    let mut all = Produced {
+        course,
+        steady: Report::new(),
+        traffic: Traffic::default(),
+        metrics: ProducerMetrics::default(),
+        failed: Failed::default(),
+    };
+    for share in shares.into_iter().flatten() {
+        all.steady.merge(&share.steady);
+        all.traffic.add(&share.traffic);
+        all.metrics.add(&share.metrics);
+        all.failed.records += share.failed.records;
+        all.failed.error = all.failed.error.take().or(share.failed.error);
     }
-    Ok(Produced { course, steady, traffic })
+    Ok(all)
 }
 
 /// The number, due time and size of each unacknowledged record, indexed by record id. Ids are consecutive, and most
@@ -149,13 +190,13 @@ impl Underway {
     }
 }
 
-/// Runs the producers of one thread. Returns the steady-state report and the traffic of each.
+/// Runs the producers of one thread.
 fn produce(
     load: &ProducerLoad,
     text: &Arc<Text>,
     slot: &Slot<'_>,
     threads: usize,
-) -> Result<Vec<(Report, Traffic)>, LoadError> {
+) -> Result<Vec<ShareResult>, LoadError> {
     let indices = (slot.index as u64..load.producers).step_by(threads);
     let burst_max = (BURST_RECORDS_MAX / indices.clone().count() as u64).max(1);
     let epoch = Instant::now();
@@ -200,6 +241,7 @@ struct Share<'a> {
     steady: Report,
     /// The due time of the first record after the warm-up.
     steady_start: Option<Monotonic>,
+    failed: Failed,
     /// The time of its next step, unless input arrives earlier.
     wake: Monotonic,
 }
@@ -208,7 +250,11 @@ impl<'a> Share<'a> {
     fn new(load: &'a ProducerLoad, text: &Arc<Text>, index: u64, epoch: Instant) -> Result<Self, LoadError> {
         let mut driver = load.cluster.driver_since(epoch);
         for topic in &load.topics {
-            wait_for_topic(&mut driver, topic)?;
+            match wait_for_topic(&mut driver, topic) {
+                // Each record of the topic fails with this code.
+                Err(LoadError::Topic(_, code)) if load.skips_failed && !code.is_retriable() => {}
+                other => other?,
+            }
         }
         let mut producer = producer_of(load, index);
         wait_until_initialized(&mut driver, &mut producer)?;
@@ -223,18 +269,14 @@ impl<'a> Share<'a> {
             number: index,
             steady: Report::new(),
             steady_start: None,
+            failed: Failed::default(),
             wake: Monotonic(0),
         })
     }
 
     /// Handles responses, and sends up to `burst_max` records that are due. Returns the result once all records are
     /// acknowledged.
-    fn step(
-        &mut self,
-        slot: &Slot<'_>,
-        start: Monotonic,
-        burst_max: u64,
-    ) -> Result<Option<(Report, Traffic)>, LoadError> {
+    fn step(&mut self, slot: &Slot<'_>, start: Monotonic, burst_max: u64) -> Result<Option<ShareResult>, LoadError> {
         // Responses free buffer space for the next records.
         self.driver.client.advance(self.driver.now());
         while let Some((id, result)) = self.driver.poll_answer() {
@@ -264,7 +306,12 @@ impl<'a> Share<'a> {
             }
             let end = self.driver.now();
             self.steady.seconds = self.steady_start.map_or(0.0, |begun| end.since_ns(begun) as f64 / 1e9);
-            return Ok(Some((std::mem::replace(&mut self.steady, Report::new()), self.driver.traffic())));
+            return Ok(Some(ShareResult {
+                steady: std::mem::replace(&mut self.steady, Report::new()),
+                traffic: self.driver.traffic(),
+                metrics: self.producer.metrics(),
+                failed: std::mem::take(&mut self.failed),
+            }));
         }
         self.producer.advance(now, &mut self.driver.client);
         let of_client = self.driver.advance();
@@ -282,7 +329,13 @@ impl<'a> Share<'a> {
     /// Records the latencies of acknowledged records.
     fn count_deliveries(&mut self, slot: &Slot<'_>) -> Result<(), LoadError> {
         while let Some(Delivery { records, result, .. }) = self.producer.poll_delivery() {
-            result.map_err(LoadError::Delivery)?;
+            if let Err(error) = result {
+                self.failed.count(self.load, records.len(), LoadError::Delivery(error))?;
+                for id in records {
+                    self.underway.settle(id.0);
+                }
+                continue;
+            }
             let now = self.driver.now();
             let mut report = slot.report();
             for id in records {
@@ -326,7 +379,10 @@ impl<'a> Share<'a> {
                 }
                 Err(AppendError::BufferFull | AppendError::TopicUnknown) => break,
                 Err(AppendError::Topic(code)) if code.is_retriable() => break,
-                Err(error) => return Err(LoadError::Record(error)),
+                Err(error) => {
+                    self.failed.count(load, 1, LoadError::Record(error))?;
+                    records += 1;
+                }
             }
             self.number += load.producers;
         }

@@ -54,6 +54,10 @@ const CLASSES: &[(&str, &str)] = &[
     ("TransactionsCommand", "kafka-transactions"),
 ];
 
+/// Options that kafka-consumer-perf-test took and ignored before they were removed.
+const IGNORED_BY_CONSUMER_PERF: &[&str] =
+    &["--threads", "--num-fetch-threads", "--batch-size", "--message-size", "--compression-codec"];
+
 const BOOTSTRAP: &str = "--bootstrap-server";
 const LOCAL_BROKER: &str = "localhost:9092";
 /// The ZooKeeper of tutorials. Any other address may belong to another cluster than the local broker's.
@@ -165,8 +169,14 @@ impl Call {
     pub(super) fn translate_options(&mut self) -> Result<(), Failure> {
         match self.name.as_str() {
             // In other tools, --broker-list names ids.
-            "kafka-console-producer" | "kafka-consumer-perf-test" | "kafka-get-offsets" => {
+            "kafka-console-producer" | "kafka-get-offsets" => self.rename("--broker-list", BOOTSTRAP),
+            "kafka-consumer-perf-test" => {
                 self.rename("--broker-list", BOOTSTRAP);
+                for option in IGNORED_BY_CONSUMER_PERF {
+                    while self.take(option).is_some() {
+                        note(format!("Kafka has removed {option}. It is without effect here."));
+                    }
+                }
             }
             "kafka-streams-application-reset" => self.rename("--bootstrap-servers", BOOTSTRAP),
             "kafka-leader-election" => self.rename("--admin.config", "--command-config"),

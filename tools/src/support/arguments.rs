@@ -17,7 +17,7 @@ use super::output::quoted;
 use super::profiles;
 use super::value_error::ValueError;
 
-const DEFAULT_CLIENT_ID: &str = "corelane";
+pub(crate) const DEFAULT_CLIENT_ID: &str = "corelane";
 const DEFAULT_TIMEOUT_MS: u64 = 30_000;
 
 /// How to reach a cluster.

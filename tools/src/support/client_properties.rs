@@ -48,7 +48,7 @@ pub(crate) struct PropertyArguments {
     /// Client settings under Kafka's names, such as linger.ms=10 batch.size=32768. They override --command-config.
     #[arg(long, alias = "producer-props", value_name = "NAME=VALUE", num_args = 1.., value_parser = parse_pair)]
     command_property: Vec<(String, String)>,
-    /// Print the client's traffic at the end, under the names of Kafka's metrics.
+    /// Print the client's measurements at the end, under the names of Kafka's metrics.
     #[arg(long)]
     pub(crate) print_metrics: bool,
 }
@@ -87,6 +87,15 @@ impl Properties {
     /// Returns a setting without removing it.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.given.get(name).map(|(value, _)| value.trim())
+    }
+
+    /// Removes settings that a tool overwrites, with a notice.
+    pub(crate) fn overwrite(&mut self, names: &[&str]) {
+        for name in names {
+            if let Some((_, origin)) = self.given.remove(*name) {
+                note(format!("{origin}: without effect here: {name}"));
+            }
+        }
     }
 
     /// Takes a setting as a string.
@@ -369,6 +378,8 @@ fn rejection_reason(name: &str, value: &str) -> Option<&'static str> {
 pub(crate) fn assignor(name: &str) -> Result<Assignor, ValueError> {
     match name.rsplit('.').next().unwrap_or(name) {
         "range" | "RangeAssignor" => Ok(Assignor::Range),
+        "roundrobin" | "RoundRobinAssignor" => Ok(Assignor::RoundRobin),
+        "sticky" | "StickyAssignor" => Ok(Assignor::Sticky),
         "cooperative-sticky" | "CooperativeStickyAssignor" => Ok(Assignor::CooperativeSticky),
         _ => Err(ValueError::UnknownAssignor(name.to_owned())),
     }

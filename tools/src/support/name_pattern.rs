@@ -32,12 +32,17 @@ impl NamePattern {
     }
 }
 
-/// The existing topics that match `--include`, except internal ones. Fails if none matches.
-pub(crate) fn included_topics(include: &str, driver: Driver) -> Result<BTreeSet<String>, Failure> {
+/// The existing topics that match `--include`, except internal ones.
+pub(crate) fn matching_topics(include: &str, driver: Driver) -> Result<BTreeSet<String>, Failure> {
     let pattern = NamePattern::of_expression(include)?;
     let all = Admin::new(driver).topics(None)?;
     let names = all.into_iter().filter(|topic| !topic.is_internal).filter_map(|topic| topic.name);
-    let topics = names.map(|name| name.to_string()).filter(|name| pattern.matches(name)).collect_set();
+    Ok(names.map(|name| name.to_string()).filter(|name| pattern.matches(name)).collect_set())
+}
+
+/// Like [`matching_topics`], but fails if none matches.
+pub(crate) fn included_topics(include: &str, driver: Driver) -> Result<BTreeSet<String>, Failure> {
+    let topics = matching_topics(include, driver)?;
     match topics.is_empty() {
         true => Err(Failure::new(format!("--include {include}: no topic has such a name"))),
         false => Ok(topics),

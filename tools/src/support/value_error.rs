@@ -26,7 +26,7 @@ pub enum ValueError {
     NotAnOffset,
     #[error("it is neither a time (2026-01-31T08:30, -1h, milliseconds since 1970) nor one of {}", .names.join(", "))]
     NotATimestamp { names: Vec<&'static str> },
-    #[error("`{0}` is not there, only range and cooperative-sticky are")]
+    #[error("`{0}` is not there, only range, roundrobin, sticky and cooperative-sticky are")]
     UnknownAssignor(String),
     #[error("set it to one or more of {}", .supported.join(", "))]
     UnknownMechanism { supported: Vec<&'static str> },

@@ -17,17 +17,22 @@ use jiff::Zoned;
 use serde::Serialize;
 
 use super::date_format::DateFormat;
+use super::dialect::Dialect;
 use super::length::LengthArguments;
-use super::outcome::{OutcomeArguments, print_metrics};
+use super::metrics::MetricsTable;
+use super::outcome::OutcomeArguments;
 use super::sending::{PlacementArguments, Rate, parse_rate, parse_threads, setting};
 use crate::cluster::topics::wait_for_topic;
 use crate::support::arguments::ClusterArguments;
 use crate::support::client_properties::PropertyArguments;
 use crate::support::failure::Failure;
-use crate::support::name_pattern::included_topics;
+use crate::support::name_pattern::{included_topics, matching_topics};
 
 /// The default of kafka-consumer-perf-test.
 const RECEIVE_BUFFER_BYTES: usize = 2_097_152;
+/// Kafka's tool replaces these settings with its options. So an application's file does not make it commit offsets in
+/// that application's group.
+const OVERWRITTEN: &[&str] = &["group.id", "auto.offset.reset", "max.partition.fetch.bytes", "receive.buffer.bytes"];
 const HEADER: &str = "start.time, end.time, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, \
                       rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec";
 const DETAILED_HEADER: &str = "time, threadId, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, \
@@ -108,12 +113,18 @@ struct Outcome<'a> {
 }
 
 impl ConsumerArguments {
-    pub(crate) fn run(&self) -> Result<(), Failure> {
+    pub(crate) fn run(&self, dialect: Dialect<'_>) -> Result<(), Failure> {
+        let dialect = if self.json { Dialect::Corelane } else { dialect };
+        dialect.print_deprecations()?;
         let began = wall_clock();
-        let load = self.load(began)?;
+        let load = self.load(began, dialect)?;
         let group = &load.member.group;
         for topic in &load.member.topics {
-            wait_for_topic(&mut load.cluster.driver(), topic)?;
+            match wait_for_topic(&mut load.cluster.driver(), topic) {
+                // Scripts start Kafka's tool before the producer that creates the topic.
+                Err(failure) if dialect.is_kafka() && failure.code().is_some_and(|code| code.is_retriable()) => {}
+                other => drop(other?),
+            }
         }
         let time = |at| self.date_format.write(&zoned(at));
         if !self.hide_header && !self.json {
@@ -121,10 +132,16 @@ impl ConsumerArguments {
             writeln!(std::io::stdout().lock(), "{header}")?;
         }
         let shows_progress = !self.show_detailed_stats && self.outcome.shows_progress();
+        let mut reported = Consumed::default();
         let result = consumer::run(&load, |total, window| {
             // A closed output must not stop the load, so write errors are ignored.
             if self.show_detailed_stats {
-                let columns = columns(total, window, window.seconds);
+                // Kafka's tool reports only when records arrive.
+                if dialect.is_kafka() && window.records == 0 {
+                    return;
+                }
+                let window = total.since(&std::mem::replace(&mut reported, *total));
+                let columns = columns(total, &window, window.seconds);
                 let _ = writeln!(std::io::stdout().lock(), "{}, 0, {columns}", time(wall_clock()));
             } else if shows_progress {
                 let megabytes = window.bytes_rate() / 1_048_576.0;
@@ -133,9 +150,17 @@ impl ConsumerArguments {
                 let _ = writeln!(std::io::stderr().lock(), "{line}");
             }
         });
-        let Read { total, windows, traffic } =
+        let Read { total, windows, traffic, metrics } =
             result.map_err(|error| Failure::new(format!("group {group}: {error}")))?;
         let ended = wall_clock();
+        let complete = self.check_complete(total.records);
+        if complete.is_err() {
+            dialect.kafka_line(format!(
+                "WARNING: Exiting before consuming the expected number of records: timeout ({} ms) exceeded. \
+                 You can use the --timeout option to increase the timeout.",
+                self.timeout
+            ))?;
+        }
         let mut out = std::io::stdout().lock();
         let topic = load.member.topics.iter().cloned().collect::<Vec<_>>().join(",");
         if self.json {
@@ -156,10 +181,17 @@ impl ConsumerArguments {
         }
         drop(out);
         if self.properties.print_metrics {
-            let records = ("records-consumed-total", total.records);
-            print_metrics("consumer", &load.cluster.client.client_id, &traffic, records, total.seconds)?;
+            let client_id = &load.cluster.client.client_id;
+            let mut table = MetricsTable::new("consumer-metrics", client_id, &traffic, total.seconds);
+            match dialect {
+                Dialect::Corelane => table.row("records-consumed-total", total.records as f64),
+                Dialect::Kafka(_) => table.add_consumer(&traffic, &metrics),
+            }
+            table.print()?;
         }
-        self.check_complete(total.records)?;
+        if !dialect.is_kafka() || self.outcome.has_objectives() {
+            complete?;
+        }
         let checked = self.outcome.check(&total);
         let run = Run::here("consumer", began.0, total.report(), None, windows);
         self.outcome.keep(run, self.settings(&load, &topic), &load.cluster)?;
@@ -179,13 +211,19 @@ impl ConsumerArguments {
         }
     }
 
-    fn load(&self, began: Timestamp) -> Result<ConsumerLoad, Failure> {
+    fn load(&self, began: Timestamp, dialect: Dialect<'_>) -> Result<ConsumerLoad, Failure> {
         let mut properties = self.properties.read(&self.cluster)?;
-        let mut cluster = properties.cluster(&self.cluster, false)?;
+        let mut creates_topics = dialect.is_kafka();
+        if dialect.is_kafka() {
+            properties.overwrite(OVERWRITTEN);
+            properties.switch("allow.auto.create.topics", &mut creates_topics)?;
+        }
+        let mut cluster = properties.cluster(&self.cluster, creates_topics)?;
+        dialect.name_client(&mut cluster, "perf-consumer-client");
         let SocketBuffers { receive_bytes, .. } = &mut cluster.buffers;
         *receive_bytes = self.socket_buffer_size.or(*receive_bytes).or(Some(RECEIVE_BUFFER_BYTES));
         let mut start = StartOffset::Earliest;
-        let mut member = MemberOptions::new(&format!("perf-consumer-{}", began.0), self.topics(&cluster)?);
+        let mut member = MemberOptions::new(&format!("perf-consumer-{}", began.0), self.topics(&cluster, dialect)?);
         properties.member(&mut member, &mut start)?;
         if let Some(group) = &self.group {
             member.group.clone_from(group);
@@ -214,8 +252,9 @@ impl ConsumerArguments {
         })
     }
 
-    fn topics(&self, cluster: &Cluster) -> Result<BTreeSet<String>, Failure> {
+    fn topics(&self, cluster: &Cluster, dialect: Dialect<'_>) -> Result<BTreeSet<String>, Failure> {
         match &self.include {
+            Some(include) if dialect.is_kafka() => matching_topics(include, cluster.driver()),
             Some(include) => included_topics(include, cluster.driver()),
             None => Ok(self.topic.iter().cloned().collect_set()),
         }
@@ -239,7 +278,7 @@ impl ConsumerArguments {
 
 /// The columns after the time: the totals, and the rates of `window`.
 fn columns(total: &Consumed, window: &Consumed, seconds: f64) -> String {
-    let per = |amount: f64, seconds: f64| amount / seconds.max(f64::MIN_POSITIVE);
+    let per = |amount: f64, seconds: f64| if seconds > 0.0 { amount / seconds } else { 0.0 };
     let fetch = window.fetch_seconds();
     format!(
         "{:.4}, {:.4}, {}, {:.4}, {:.0}, {:.0}, {:.4}, {:.4}",

@@ -5,25 +5,31 @@ use std::time::Duration;
 
 use clap::Args;
 use corelane_client::{ConsumerOptions, ProducerOptions};
+use corelane_core::protocol::messages::create_topics_request::CreatableTopic;
 use corelane_perf::end_to_end::{self, Arrived, EndToEndLoad, NUMBER_BYTES, READERS_MAX};
 use corelane_perf::payload::Keys;
-use corelane_perf::report::wall_clock;
+use corelane_perf::report::{Report, wall_clock};
 use corelane_perf::run_file::{Run, Settings};
 use corelane_perf::slo::Measured;
 
+use super::dialect::Dialect;
 use super::length::LengthArguments;
 use super::outcome::{HgrmArguments, JsonReport, OutcomeArguments, quantiles};
 use super::sending::{
     HeaderArguments, PlacementArguments, Rate, SendingArguments, parse_rate, producer_settings, setting,
 };
-use crate::cluster::topics::wait_for_topic;
+use crate::cluster::topics::{self, wait_for_topic};
+use crate::support::admin::Admin;
 use crate::support::arguments::ClusterArguments;
 use crate::support::client_properties::PropertyArguments;
 use crate::support::failure::Failure;
+use crate::support::output::data_line;
 use crate::support::value_error::ValueError;
 
 /// The time between two progress lines.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// Kafka's tool prints the latency of one record in so many.
+const KAFKA_PROGRESS_RECORDS: u64 = 1_000;
 
 /// Arguments of `corelane perf end-to-end`.
 #[derive(Args, Debug)]
@@ -38,7 +44,7 @@ pub(crate) struct EndToEndArguments {
     /// Records to send first, which are not measured.
     #[arg(long, value_name = "COUNT", default_value_t = 0)]
     warmup_records: u64,
-    /// Bytes of each record's value, at least 8.
+    /// Bytes of each record's value, at least 8. kafka-e2e-latency takes any size, unless there is a --throughput.
     #[arg(long, value_name = "BYTES")]
     record_size: usize,
     /// Records per second, sent on schedule; latency counts from when a record was due. With -1, each record waits for
@@ -80,17 +86,27 @@ fn parse_readers(text: &str) -> Result<usize, ValueError> {
 }
 
 impl EndToEndArguments {
-    pub(crate) fn run(&self) -> Result<(), Failure> {
-        let load = self.load()?;
+    pub(crate) fn run(&self, dialect: Dialect<'_>) -> Result<(), Failure> {
+        let dialect = if self.json { Dialect::Corelane } else { dialect };
+        dialect.print_deprecations()?;
+        let load = self.load(dialect)?;
+        if dialect.is_kafka() {
+            self.create_missing_topic(&mut Admin::new(load.cluster.driver()))?;
+        }
         wait_for_topic(&mut load.cluster.driver(), &self.topic)?;
         let began = wall_clock();
         let shows_progress = self.outcome.shows_progress();
-        let arrived = end_to_end::run(&load, |window| {
+        let interim = |window: &Report| {
             if shows_progress && !window.is_empty() {
                 // A closed output must not stop the load, so write errors are ignored.
                 let (records, rate) = (window.records, window.records_rate());
                 let line = format!("{records} records arrived, {rate:.1} records/sec, {}.", quantiles(window));
                 let _ = writeln!(std::io::stderr().lock(), "{line}");
+            }
+        };
+        let arrived = end_to_end::run(&load, interim, &|number, latency| {
+            if number.is_multiple_of(KAFKA_PROGRESS_RECORDS) {
+                let _ = dialect.kafka_line(format_args!("{number}\t{:?}", latency.as_nanos() as f64 / 1e6));
             }
         });
         let Arrived { course, steady } =
@@ -105,7 +121,9 @@ impl EndToEndArguments {
             writeln!(out, "Avg latency: {:.4} ms", steady.mean_ms())?;
             let whole = [0.5, 0.99, 0.999].map(|quantile| steady.latency_ms(quantile) as u64);
             writeln!(out, "Percentiles: 50th = {}, 99th = {}, 99.9th = {}", whole[0], whole[1], whole[2])?;
-            writeln!(out, "{}", quantiles(&steady))?;
+            if !dialect.is_kafka() {
+                writeln!(out, "{}", quantiles(&steady))?;
+            }
         }
         self.outcome.explain_linger(load.producer.linger_ms);
         let checked = self.outcome.check(&steady);
@@ -114,12 +132,35 @@ impl EndToEndArguments {
         checked
     }
 
-    fn load(&self) -> Result<EndToEndLoad, Failure> {
-        if self.record_size < NUMBER_BYTES {
+    /// Kafka's tool does not leave that to the broker's defaults.
+    fn create_missing_topic(&self, admin: &mut Admin) -> Result<(), Failure> {
+        if admin.topics(None)?.iter().any(|topic| topic.name.as_deref() == Some(self.topic.as_str())) {
+            return Ok(());
+        }
+        data_line(format!(
+            "Topic \"{}\" does not exist. Will create topic with 1 partition(s) and replication factor = 1",
+            self.topic
+        ))?;
+        let names = std::slice::from_ref(&self.topic);
+        let template = CreatableTopic { num_partitions: 1, replication_factor: 1, ..CreatableTopic::default() };
+        if let Err(failure) = topics::create(admin, names, &template, true).and_then(topics::Changed::first_failure) {
+            data_line(format!("Creation of topic {} failed", self.topic))?;
+            return Err(failure);
+        }
+        admin.await_topics(names);
+        Ok(())
+    }
+
+    fn load(&self, dialect: Dialect<'_>) -> Result<EndToEndLoad, Failure> {
+        let needs_numbers = !dialect.is_kafka() || self.throughput.0.is_some();
+        if needs_numbers && self.record_size < NUMBER_BYTES {
             return Err(Failure::new(format!("--record-size {}: a value begins with its number", self.record_size))
                 .remedy(format!("Use {NUMBER_BYTES} or more.")));
         }
         let mut properties = self.properties.read(&self.cluster)?;
+        if dialect.is_kafka() {
+            properties.overwrite(&["linger.ms"]);
+        }
         let mut consumer = ConsumerOptions::default();
         properties.consumer(&mut consumer)?;
         // Like Kafka's tool, send each record at once.

@@ -3,10 +3,13 @@
 mod compare;
 mod consumer;
 mod date_format;
+mod dialect;
 mod end_to_end;
 mod groups;
 mod length;
+mod metrics;
 mod outcome;
+mod payload_file;
 mod producer;
 mod run;
 mod sending;
@@ -16,10 +19,12 @@ use clap::{Args, Subcommand};
 
 use self::compare::CompareArguments;
 pub(crate) use self::consumer::ConsumerArguments;
+pub(crate) use self::dialect::Dialect;
 pub(crate) use self::end_to_end::EndToEndArguments;
 use self::groups::GroupsArguments;
 pub(crate) use self::producer::ProducerArguments;
 use self::run::RunArguments;
+pub(crate) use self::sending::parse_kafka_rate;
 use self::sink::SinkArguments;
 use crate::support::failure::Failure;
 
@@ -53,9 +58,9 @@ impl Perf {
     pub fn run(&self) -> Result<(), Failure> {
         match &self.command {
             Command::Run(arguments) => arguments.run(),
-            Command::Producer(arguments) => arguments.run(),
-            Command::Consumer(arguments) => arguments.run(),
-            Command::EndToEnd(arguments) => arguments.run(),
+            Command::Producer(arguments) => arguments.run(Dialect::Corelane),
+            Command::Consumer(arguments) => arguments.run(Dialect::Corelane),
+            Command::EndToEnd(arguments) => arguments.run(Dialect::Corelane),
             Command::Groups(arguments) => arguments.run(),
             Command::Compare(arguments) => arguments.run(),
             Command::Sink(arguments) => arguments.run(),

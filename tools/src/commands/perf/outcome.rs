@@ -1,12 +1,11 @@
-//! Result handling that all loads share: objectives, result files, HTML pages and metrics.
+//! Result handling that all loads share: objectives, result files and HTML pages.
 
 use std::fs;
-use std::io::{IsTerminal, Write};
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use corelane_blocking_client::driver::{Cluster, Traffic};
-use corelane_core::compact::CompactCollect;
+use corelane_blocking_client::driver::Cluster;
 use corelane_perf::comparison::QUANTILES;
 use corelane_perf::report::Report;
 use corelane_perf::run_file::{Run, Settings};
@@ -42,6 +41,11 @@ pub(super) struct OutcomeArguments {
 impl OutcomeArguments {
     pub(super) fn shows_progress(&self) -> bool {
         self.progress || std::io::stderr().is_terminal()
+    }
+
+    /// Objectives are not met by a run that lacks records, under any name.
+    pub(super) fn has_objectives(&self) -> bool {
+        self.slo.is_some()
     }
 
     /// Tells a watching user that part of the latency is the producer's own wait.
@@ -152,34 +156,4 @@ pub(super) fn quantiles(report: &Report) -> String {
         format!("{:.3} ms {ordinal}", report.latency_ms(*quantile))
     });
     each.collect::<Vec<_>>().join(", ")
-}
-
-/// Prints a client's traffic under the names of Kafka's metrics, in the layout of its tools.
-pub(super) fn print_metrics(
-    group: &str,
-    client_id: &str,
-    traffic: &Traffic,
-    records: (&str, u64),
-    seconds: f64,
-) -> Result<(), Failure> {
-    let per_second = |total: u64| total as f64 / seconds.max(f64::MIN_POSITIVE);
-    let metrics = [
-        ("connection-creation-total", traffic.connections as f64),
-        ("incoming-byte-rate", per_second(traffic.bytes_in)),
-        ("incoming-byte-total", traffic.bytes_in as f64),
-        ("network-io-total", traffic.calls as f64),
-        ("outgoing-byte-rate", per_second(traffic.bytes_out)),
-        ("outgoing-byte-total", traffic.bytes_out as f64),
-        ("response-total", traffic.answers as f64),
-        (records.0, records.1 as f64),
-    ]
-    .collect_map();
-    let full = |name: &str| format!("{group}-metrics:{name}:{{client-id={client_id}}}");
-    let width = metrics.keys().map(|name| full(name).len()).max().unwrap_or(0);
-    let mut out = std::io::stdout().lock();
-    writeln!(out, "\n{:<width$}   Value", "Metric Name")?;
-    for (name, value) in &metrics {
-        writeln!(out, "{:<width$} : {value:.3}", full(name))?;
-    }
-    Ok(())
 }

@@ -11,14 +11,17 @@ use corelane_perf::report::{Report, wall_clock};
 use corelane_perf::run_file::{Run, Settings};
 use corelane_perf::slo::Measured;
 
+use super::dialect::Dialect;
 use super::length::LengthArguments;
-use super::outcome::{HgrmArguments, JsonReport, OutcomeArguments, print_metrics};
+use super::metrics::MetricsTable;
+use super::outcome::{HgrmArguments, JsonReport, OutcomeArguments};
 use super::sending::{
     PlacementArguments, Rate, RecordArguments, SendingArguments, parse_rate, parse_threads, producer_settings, setting,
 };
 use crate::support::arguments::ClusterArguments;
 use crate::support::client_properties::{Properties, PropertyArguments};
 use crate::support::failure::Failure;
+use crate::support::output::note;
 
 /// The default of Kafka's tool.
 const TRANSACTION_DURATION_MS: u64 = 3_000;
@@ -75,33 +78,31 @@ pub(crate) struct ProducerArguments {
 }
 
 impl ProducerArguments {
-    pub(crate) fn run(&self) -> Result<(), Failure> {
-        let load = self.load()?;
-        let shows_progress = !self.json || self.outcome.shows_progress();
+    pub(crate) fn run(&self, dialect: Dialect<'_>) -> Result<(), Failure> {
+        let dialect = if self.json { Dialect::Corelane } else { dialect };
+        let load = self.load(dialect)?;
+        dialect.print_deprecations()?;
+        if self.warmup_records > 0 {
+            dialect.kafka_line(format!(
+                "Warmup first {} records. Steady state results will print after the complete test summary.",
+                self.warmup_records
+            ))?;
+        }
         let began = wall_clock();
+        let mut acknowledged = 0;
         let produced = producer::run(&load, |window| {
-            if !shows_progress || window.is_empty() {
-                return;
-            }
-            let line = format!(
-                "{} records sent, {:.1} records/sec ({:.2} MB/sec), {:.1} ms avg latency, {:.1} ms max latency.",
-                window.records,
-                window.records_rate(),
-                window.megabytes_rate(),
-                window.mean_ms(),
-                window.latency_ms(1.0)
-            );
             // A closed output must not stop the load, so write errors are ignored.
-            let _ = match self.json {
-                true => writeln!(std::io::stderr().lock(), "{line}"),
-                false => writeln!(std::io::stdout().lock(), "{line}"),
-            };
+            let _ = self.print_progress(acknowledged, window, dialect);
+            acknowledged += window.records;
         });
-        let Produced { course, steady, traffic } = produced.map_err(|error| match error {
+        let Produced { course, steady, traffic, metrics, failed } = produced.map_err(|error| match error {
             LoadError::Cluster(error) => error.into(),
             LoadError::Topic(topic, code) => Failure::of_topic(&topic, code, ""),
             other => Failure::new(other.to_string()),
         })?;
+        if let Some(error) = &failed.error {
+            note(format!("ERROR {} of the records failed, and are not in the result: {error}", failed.records));
+        }
         let steady = (self.warmup_records > 0).then_some(steady);
         let counted = steady.as_ref().unwrap_or(&course.total);
         self.length.check_measured(counted)?;
@@ -109,15 +110,19 @@ impl ProducerArguments {
         if self.json {
             writeln!(std::io::stdout().lock(), "{}", JsonReport::line(&self.topic.join(","), counted)?)?;
         } else {
-            write_report(&course.total, "")?;
+            write_report(&course.total, "", dialect)?;
             if let Some(steady) = &steady {
-                write_report(steady, "steady state ")?;
+                write_report(steady, "steady state ", dialect)?;
             }
         }
         if self.properties.print_metrics {
-            let total = &course.total;
-            let records = ("record-send-total", total.records);
-            print_metrics("producer", &load.cluster.client.client_id, &traffic, records, total.seconds)?;
+            let client_id = &load.cluster.client.client_id;
+            let mut table = MetricsTable::new("producer-metrics", client_id, &traffic, course.total.seconds);
+            match dialect {
+                Dialect::Corelane => table.row("record-send-total", course.total.records as f64),
+                Dialect::Kafka(_) => table.add_producer(&traffic, &metrics, failed.records),
+            }
+            table.print()?;
         }
         // At full speed, batches fill up before they have waited.
         if load.rate.is_some() || load.unacknowledged_max.is_some() {
@@ -129,14 +134,37 @@ impl ProducerArguments {
         checked
     }
 
-    fn load(&self) -> Result<ProducerLoad, Failure> {
+    /// Prints an interval, before which `acknowledged` records were counted.
+    fn print_progress(&self, acknowledged: u64, window: &Report, dialect: Dialect<'_>) -> Result<(), Failure> {
+        if window.is_empty() || (self.json && !self.outcome.shows_progress()) {
+            return Ok(());
+        }
+        if self.warmup_records > 0 && (acknowledged..acknowledged + window.records).contains(&self.warmup_records) {
+            dialect.kafka_line("In steady state.")?;
+        }
+        let line = format!(
+            "{} records sent, {:.1} records/sec ({:.2} MB/sec), {:.1} ms avg latency, {:.1} ms max latency.",
+            window.records,
+            window.records_rate(),
+            window.megabytes_rate(),
+            window.mean_ms(),
+            max_ms(window, dialect)
+        );
+        match self.json {
+            true => writeln!(std::io::stderr().lock(), "{line}")?,
+            false => writeln!(std::io::stdout().lock(), "{line}")?,
+        }
+        Ok(())
+    }
+
+    fn load(&self, dialect: Dialect<'_>) -> Result<ProducerLoad, Failure> {
         if self.warmup_records >= self.length.records_max() {
             return Err(Failure::new(format!("--warmup-records {}: no record is left to report", self.warmup_records))
                 .remedy("Use fewer than --num-records."));
         }
         let mut properties = self.properties.read(&self.cluster)?;
         let transactions = self.transactions(&mut properties)?;
-        let load = ProducerLoad {
+        let mut load = ProducerLoad {
             cluster: properties.cluster(&self.cluster, true)?,
             topics: self.topic.clone(),
             producers: self.producers as u64,
@@ -146,12 +174,14 @@ impl ProducerArguments {
             duration: self.length.duration,
             warmup_records: self.warmup_records,
             interval: Duration::from_millis(self.reporting_interval),
-            spec: self.records.spec()?,
+            spec: self.records.spec(dialect)?,
             rate: self.throughput.0,
             unacknowledged_max: self.unacknowledged.map(|count| usize::try_from(count).unwrap_or(usize::MAX)),
             options: self.sending.options(&mut properties, ProducerOptions::default())?,
+            skips_failed: dialect.is_kafka() && transactions.is_none() && !self.outcome.has_objectives(),
             transactions,
         };
+        dialect.name_client(&mut load.cluster, "perf-producer-client");
         if load.transactions.is_some() && load.options.acks != Acks::All {
             return Err(Failure::new("acks: a transaction needs the acknowledgement of all replicas")
                 .remedy("Leave acks out, or set it to all."));
@@ -202,19 +232,22 @@ impl ProducerArguments {
     }
 }
 
-fn write_report(report: &Report, of: &str) -> std::io::Result<()> {
+/// Kafka's tool measures whole milliseconds. Rounding up keeps the maximum above the mean.
+fn max_ms(report: &Report, dialect: Dialect<'_>) -> f64 {
+    if dialect.is_kafka() { report.latency_ms(1.0).ceil() } else { report.latency_ms(1.0) }
+}
+
+fn write_report(report: &Report, of: &str, dialect: Dialect<'_>) -> std::io::Result<()> {
+    let decimals = if dialect.is_kafka() { 0 } else { 2 };
+    let [p50, p95, p99, p999] = [0.5, 0.95, 0.99, 0.999].map(|quantile| report.latency_ms(quantile));
     writeln!(
         std::io::stdout().lock(),
         "{} {of}records sent, {:.6} records/sec ({:.2} MB/sec), {:.2} ms avg latency, {:.2} ms max latency, \
-         {:.2} ms 50th, {:.2} ms 95th, {:.2} ms 99th, {:.2} ms 99.9th.",
+         {p50:.decimals$} ms 50th, {p95:.decimals$} ms 95th, {p99:.decimals$} ms 99th, {p999:.decimals$} ms 99.9th.",
         report.records,
         report.records_rate(),
         report.megabytes_rate(),
-        report.mean_ms(),
-        report.latency_ms(1.0),
-        report.latency_ms(0.5),
-        report.latency_ms(0.95),
-        report.latency_ms(0.99),
-        report.latency_ms(0.999)
+        if report.is_empty() && dialect.is_kafka() { f64::NAN } else { report.mean_ms() },
+        max_ms(report, dialect),
     )
 }

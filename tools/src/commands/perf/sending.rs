@@ -1,16 +1,16 @@
 //! Arguments that loads share: producer settings, record contents, rates and CPU pinning.
 
 use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 use corelane_client::{Acks, ProducerOptions};
-use corelane_core::text_file::decode_text;
 use corelane_perf::payload::{Keys, RecordHeaders, RecordSpec, Sizes, Values};
 use corelane_perf::run_file::Settings;
 use corelane_perf::workers::{CPUS_MAX, Placement};
-use regex::Regex;
 
+use super::dialect::Dialect;
+use super::payload_file::read_values;
 use crate::support::client_properties::Properties;
 use crate::support::failure::Failure;
 use crate::support::producer_options::{CodecName, parse_acks};
@@ -145,10 +145,10 @@ impl HeaderArguments {
 }
 
 impl RecordArguments {
-    pub(super) fn spec(&self) -> Result<RecordSpec, Failure> {
+    pub(super) fn spec(&self, dialect: Dialect<'_>) -> Result<RecordSpec, Failure> {
         let values = match (&self.record_size, &self.payload_file) {
             (Some(sizes), _) => Values::Random(*sizes),
-            (None, Some(path)) => Values::Given(read_values(path, &self.payload_delimiter)?),
+            (None, Some(path)) => Values::Given(read_values(path, &self.payload_delimiter, dialect)?),
             (None, None) => Values::Monotonic,
         };
         let headers = self.headers.headers()?;
@@ -165,28 +165,6 @@ impl RecordArguments {
         let headers = setting("num-headers", self.headers.num_headers);
         vec![value, setting("keys", self.keys), headers, setting("seed", self.seed)]
     }
-}
-
-fn read_values(path: &Path, delimiter: &str) -> Result<Vec<Vec<u8>>, Failure> {
-    let name = path.display().to_string();
-    let delimiter = Regex::new(delimiter)
-        .map_err(|_| Failure::new(format!("--payload-delimiter {delimiter}: it is no regular expression")))?;
-    let bytes = std::fs::read(path).map_err(|error| Failure::from(error).during(&name))?;
-    let is_utf16 = matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, ..] | [0, _, ..]);
-    // Text in another encoding would be changed by decoding, so the records would differ from the file.
-    if !is_utf16 && std::str::from_utf8(&bytes).is_err() {
-        return Err(Failure::new(format!("{name}: it is not UTF-8 text")).remedy("Save it as UTF-8."));
-    }
-    let text = decode_text(&bytes);
-    let mut values: Vec<Vec<u8>> = delimiter.split(&text).map(|value| value.as_bytes().to_vec()).collect();
-    // Like Kafka's tool, drop empty values at the end.
-    while values.last().is_some_and(Vec::is_empty) {
-        values.pop();
-    }
-    if values.is_empty() {
-        return Err(Failure::new(format!("{name}: it has no values")));
-    }
-    Ok(values)
 }
 
 /// Where threads run.
@@ -213,7 +191,7 @@ fn parse_cpus(text: &str) -> Result<RangeInclusive<usize>, ValueError> {
 
 /// Records per second. `None` is no limit.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Rate(pub(super) Option<f64>);
+pub(crate) struct Rate(pub(super) Option<f64>);
 
 /// Parses a rate. As in Kafka's tools, -1 is no limit.
 pub(super) fn parse_rate(text: &str) -> Result<Rate, ValueError> {
@@ -222,6 +200,11 @@ pub(super) fn parse_rate(text: &str) -> Result<Rate, ValueError> {
         Ok(rate) if rate > 0.0 && rate.is_finite() => Ok(Rate(Some(rate))),
         _ => Err(ValueError::Expected("a number of records a second above 0, or -1 for no limit")),
     }
+}
+
+/// Kafka's tool takes every negative rate as no limit.
+pub(crate) fn parse_kafka_rate(text: &str) -> Result<Rate, ValueError> {
+    if text.parse::<f64>().is_ok_and(|rate| rate < 0.0) { Ok(Rate(None)) } else { parse_rate(text) }
 }
 
 impl std::fmt::Display for Rate {
@@ -247,18 +230,5 @@ mod tests {
         for bad in ["0", "-2", "fast", "", "NaN", "inf"] {
             assert!(parse_rate(bad).is_err(), "{bad}");
         }
-    }
-
-    #[test]
-    fn values_of_a_file_stand_between_delimiters() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("values");
-        std::fs::write(&path, "one\ntwo\n\nfour\n\n").unwrap();
-        let read = |delimiter| read_values(&path, delimiter).unwrap();
-        assert_eq!(read("\\n"), [&b"one"[..], b"two", b"", b"four"]);
-        assert_eq!(read("\\n+|o"), [&b""[..], b"ne", b"tw", b"", b"f", b"ur"]);
-        assert!(format!("{:?}", read_values(&path, "(").unwrap_err()).contains("regular expression"));
-        std::fs::write(&path, "\n\n").unwrap();
-        assert!(format!("{:?}", read_values(&path, "\\n").unwrap_err()).contains("no values"));
     }
 }

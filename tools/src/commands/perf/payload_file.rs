@@ -1,0 +1,89 @@
+//! Reads the values of `--payload-file`.
+
+use std::path::Path;
+
+use corelane_core::text_file::decode_text;
+use regex::Regex;
+
+use super::dialect::Dialect;
+use crate::support::failure::Failure;
+
+pub(super) fn read_values(path: &Path, delimiter: &str, dialect: Dialect<'_>) -> Result<Vec<Vec<u8>>, Failure> {
+    let name = path.display().to_string();
+    let delimiter = Regex::new(delimiter)
+        .map_err(|_| Failure::new(format!("--payload-delimiter {delimiter}: it is no regular expression")))?;
+    // Java leaves `.` and `..` in the path, as `join` does.
+    let directory = std::env::current_dir().unwrap_or_default();
+    dialect.kafka_line(format!("Reading payloads from: {}", directory.join(path).display()))?;
+    let bytes = std::fs::read(path).map_err(|error| Failure::from(error).during(&name))?;
+    let is_utf16 = matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, ..] | [0, _, ..]);
+    // Text in another encoding would be changed by decoding, so the records would differ from the file.
+    if !is_utf16 && std::str::from_utf8(&bytes).is_err() {
+        return Err(Failure::new(format!("{name}: it is not UTF-8 text")).remedy("Save it as UTF-8."));
+    }
+    let text = decode_text(&bytes);
+    let mut values: Vec<Vec<u8>> = tokens(&text, &delimiter).into_iter().map(|it| it.as_bytes().to_vec()).collect();
+    // Kafka's tool sends empty records for blank lines at the end.
+    while !dialect.is_kafka() && values.last().is_some_and(Vec::is_empty) {
+        values.pop();
+    }
+    if values.is_empty() {
+        return Err(Failure::new(format!("{name}: it has no values")));
+    }
+    dialect.kafka_line(format!("Number of records read: {}", values.len()))?;
+    Ok(values)
+}
+
+/// Splits as Java's `Scanner` does. It skips one delimiter before each token. An empty match at the start of a token
+/// does not end it.
+fn tokens<'a>(text: &'a str, delimiter: &Regex) -> Vec<&'a str> {
+    let mut tokens = Vec::new();
+    let mut next = delimiter.find(text);
+    let mut start = 0;
+    loop {
+        if let Some(skipped) = next.filter(|found| found.start() == start) {
+            start = skipped.end();
+            next = delimiter.find_at(text, start);
+        }
+        let Some(first) = text[start..].chars().next() else { return tokens };
+        if next.is_some_and(|found| found.end() == start) {
+            next = delimiter.find_at(text, start + first.len_utf8());
+        }
+        let end = next.map_or(text.len(), |found| found.start());
+        tokens.push(&text[start..end]);
+        start = end;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tokens_are_those_of_javas_scanner() {
+        for (text, delimiter, expected) in [
+            ("\none\n", r"\n", &["one"][..]),
+            ("#one#two", "#", &["one", "two"]),
+            ("##one##two##", "#", &["", "one", "", "two", ""]),
+            ("one\n\n\ntwo", r"\n+", &["one", "two"]),
+            ("a|ü", "|", &["a", "|", "ü"]),
+            ("a,,bc", ",*", &["a", "b", "c"]),
+            ("one", ";", &["one"]),
+            ("\n", r"\n", &[]),
+        ] {
+            assert_eq!(tokens(text, &Regex::new(delimiter).unwrap()), expected, "{text:?} by {delimiter}");
+        }
+    }
+
+    #[test]
+    fn a_file_needs_values_and_a_valid_delimiter() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("values");
+        let read = |delimiter| read_values(&path, delimiter, Dialect::Corelane);
+        std::fs::write(&path, "\none\n\nthree\n\n").unwrap();
+        assert_eq!(read("\\n").unwrap(), [&b"one"[..], b"", b"three"]);
+        assert!(read("(").unwrap_err().to_string().contains("--payload-delimiter (: "));
+        std::fs::write(&path, "\n\n").unwrap();
+        assert!(read("\\n").unwrap_err().to_string().contains("no values"));
+    }
+}
