@@ -11,7 +11,7 @@ use super::definition::elements;
 use super::properties::{Setting, parse_properties};
 use super::resolution::Resolution;
 use super::unchecked::last_value;
-use crate::pattern::of_request;
+use crate::pattern::java::JavaPattern;
 
 pub(super) const PROVIDERS: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
@@ -260,8 +260,8 @@ struct Restriction {
 impl Restriction {
     fn variable(self, name: &str) -> Result<&str, LookupError> {
         let Some(pattern) = &self.allowed else { return Ok(name) };
-        match of_request(pattern) {
-            Ok(pattern) if pattern.is_match(name) => Ok(name),
+        match JavaPattern::of_request(pattern) {
+            Ok(pattern) if pattern.matches(name) == Ok(true) => Ok(name),
             Ok(_) => Err(LookupError::NotAllowed(self.setting)),
             Err(_) => {
                 Err(LookupError::InvalidParameter(self.setting, "a short regular expression without look-around"))

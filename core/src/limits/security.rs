@@ -38,8 +38,14 @@ pub const TLS_FAREWELL_MS_MAX: u64 = 1_000;
 /// Iterations of a key store's key derivation. Current tools use 10,000 or fewer.
 pub const KEY_STORE_ITERATIONS_MAX: u32 = 10_000_000;
 
-/// Compiled size of a pattern in `ssl.principal.mapping.rules`.
+/// Compiled size of a pattern in the rules that name users.
 pub const MAPPING_RULE_BYTES_MAX: usize = 1024 * 1024;
+
+/// Groups and classes inside each other, in a pattern of a setting.
+pub const JAVA_PATTERN_NESTING_MAX: usize = 48;
+
+/// Matches that one rule replaces in a name. Each search may read the whole name.
+pub const JAVA_REPLACEMENTS_MAX: usize = 1_024;
 
 /// Clients whose rights a shard remembers.
 pub const KNOWN_CLIENTS_MAX: usize = 4 * 1024;

@@ -1,14 +1,16 @@
-//! Regular expressions from clients, in the RE2 syntax that Kafka's brokers use (KIP-848, KIP-1152).
+//! Regular expressions from clients, in the RE2 syntax that Kafka's brokers use (KIP-848, KIP-1152). Settings
+//! have the syntax of [`java`].
 //!
 //! The length of a pattern, its compiled size and the work of compiling it are bounded.
 
 mod cost;
+pub mod java;
 
 use regex::{RegexSet, RegexSetBuilder, escape};
 
 use crate::limits::{REQUEST_PATTERN_BYTES_MAX, REQUEST_PATTERN_COMPILED_BYTES_MAX};
 
-/// Why a pattern from a request is refused. The text is short and does not quote the pattern.
+/// Why a pattern is refused. The text is short and does not quote the pattern.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
     #[error("it is longer than {REQUEST_PATTERN_BYTES_MAX} bytes; use a shorter one")]
@@ -22,14 +24,16 @@ pub enum PatternError {
     TooManyFoldedClasses { count_max: usize },
     #[error("it is too large when it is compiled; use fewer repetitions and classes of Unicode")]
     CompiledTooLarge,
+    #[error("{construct} is not supported; {remedy}")]
+    Unsupported { construct: String, remedy: &'static str },
 }
 
-/// Compiles a pattern from a setting into at most `bytes_max` bytes. It matches whole strings only.
-///
-/// # Errors
-/// The pattern is invalid, or too large when compiled.
-pub fn whole_match(pattern: &str, bytes_max: usize) -> Result<RegexSet, regex::Error> {
-    anchored(&without_quotes(pattern), bytes_max)
+impl From<regex::Error> for PatternError {
+    fn from(error: regex::Error) -> Self {
+        let regex::Error::Syntax(text) = error else { return Self::CompiledTooLarge };
+        // The lines before the last one show the pattern.
+        Self::Syntax(text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned())
+    }
 }
 
 /// Compiles a pattern from a request in bounded time and memory. It matches whole strings only.
@@ -37,18 +41,17 @@ pub fn whole_match(pattern: &str, bytes_max: usize) -> Result<RegexSet, regex::E
 /// # Errors
 /// The pattern is invalid or too costly.
 pub fn of_request(pattern: &str) -> Result<RegexSet, PatternError> {
-    if pattern.len() > REQUEST_PATTERN_BYTES_MAX {
-        return Err(PatternError::TooLong);
-    }
-    let pattern = with_ascii_classes(&without_quotes(pattern));
-    cost::check(&pattern)?;
-    anchored(&pattern, REQUEST_PATTERN_COMPILED_BYTES_MAX).map_err(|error| match error {
-        // The lines before the last one show the pattern.
-        regex::Error::Syntax(text) => {
-            PatternError::Syntax(text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned())
-        }
-        _ => PatternError::CompiledTooLarge,
-    })
+    check_length(pattern)?;
+    within_request_limits(&with_ascii_classes(&without_quotes(pattern)))
+}
+
+fn check_length(pattern: &str) -> Result<(), PatternError> {
+    if pattern.len() > REQUEST_PATTERN_BYTES_MAX { Err(PatternError::TooLong) } else { Ok(()) }
+}
+
+fn within_request_limits(pattern: &str) -> Result<RegexSet, PatternError> {
+    cost::check(pattern)?;
+    Ok(anchored(pattern, REQUEST_PATTERN_COMPILED_BYTES_MAX)?)
 }
 
 /// Uses a `RegexSet` because it does not capture groups. While matching, a `Regex` takes memory for each group in each
@@ -76,7 +79,7 @@ fn with_ascii_classes(pattern: &str) -> String {
 }
 
 /// Escapes the literal text from `\Q` to `\E` or the end. The `regex` crate does not support this syntax.
-pub(crate) fn without_quotes(pattern: &str) -> String {
+fn without_quotes(pattern: &str) -> String {
     let (mut plain, mut rest) = (String::with_capacity(pattern.len()), pattern);
     while let Some(at) = rest.find('\\') {
         let (before, escaped) = rest.split_at(at);
@@ -116,9 +119,9 @@ mod tests {
         ] {
             assert_eq!(without_quotes(pattern), plain, "{pattern}");
         }
-        assert!(whole_match(r"(?i)\Qa.B\E\pL*", 1 << 20).unwrap().is_match("A.bc"));
-        assert!(!whole_match(r"\Qa.b\E", 1 << 20).unwrap().is_match("axb"));
-        assert!(whole_match(r"a\", 1 << 20).is_err() && whole_match("(", 1 << 20).is_err());
+        assert!(of_request(r"(?i)\Qa.B\E\pL*").unwrap().is_match("A.bc"));
+        assert!(!of_request(r"\Qa.b\E").unwrap().is_match("axb"));
+        assert!(of_request(r"a\").is_err() && of_request("(").is_err());
     }
 
     #[test]

@@ -1,9 +1,7 @@
 //! `ssl.principal.mapping.rules`: turns the subject of a client's certificate into the name under which it acts.
 
-use regex::{Captures, Regex, RegexBuilder, RegexSet};
-
 use crate::limits::MAPPING_RULE_BYTES_MAX;
-use crate::pattern::whole_match;
+use crate::pattern::java::{JavaPattern, ReplacementError, Substitution, Undecided};
 
 /// The rules of a listener. The first one that fits counts.
 #[derive(Clone, Debug)]
@@ -11,16 +9,24 @@ pub struct MappingRules(Vec<Rule>);
 
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum MappingRuleError {
+    #[error("it has no rule, so Kafka would accept no certificate; write DEFAULT, or remove the setting")]
+    Empty,
     #[error("{0:?} is no rule; write DEFAULT or RULE:pattern/replacement/")]
     NotARule(String),
     #[error("there is {0:?} behind a rule; separate rules by commas")]
     TrailingText(String),
     #[error("RULE:{0} is incomplete; write RULE:pattern/replacement/")]
     Incomplete(String),
-    #[error("the pattern {pattern:?} is not supported: {source}; look-around and references are not possible")]
-    Pattern { pattern: String, source: regex::Error },
-    #[error("the replacement {0:?} names a group that its pattern has not; write \\$ for a dollar")]
-    UnknownGroup(String),
+    #[error("the rule with the pattern {pattern} is refused: {why}")]
+    Pattern { pattern: String, why: ReplacementError },
+    #[error(r"Kafka fails at a \$ before a digit in the replacement {0}; escape the digit too")]
+    DollarBeforeDigit(String),
+}
+
+impl MappingRuleError {
+    pub(super) fn of_pattern(pattern: &str, why: impl Into<ReplacementError>) -> Self {
+        Self::Pattern { pattern: pattern.to_owned(), why: why.into() }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -28,11 +34,8 @@ enum Rule {
     /// The subject is the name.
     Default,
     Pattern {
-        /// Matches anywhere in the subject.
-        pattern: Regex,
-        /// Matches the whole subject.
-        whole: RegexSet,
-        replacement: Vec<Part>,
+        condition: JavaPattern,
+        substitution: Substitution,
         case: Case,
     },
 }
@@ -45,20 +48,24 @@ pub(super) enum Case {
 }
 
 impl Case {
-    pub(super) fn apply(self, name: String) -> String {
+    pub(super) fn apply(self, name: String) -> Result<String, Undecided> {
         match self {
-            Self::AsIs => name,
-            Self::Lower => name.to_lowercase(),
-            Self::Upper => name.to_uppercase(),
+            Self::AsIs => Ok(name),
+            Self::Lower if has_unclear_sigma(&name) => Err(Undecided("Java may give its Σ another lower case")),
+            Self::Lower => Ok(name.to_lowercase()),
+            Self::Upper => Ok(name.to_uppercase()),
         }
     }
 }
 
-/// A part of a replacement.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Part {
-    Text(String),
-    Group(usize),
+/// A sigma has another lower case at the end of a word. Beside digits and punctuation, Java and Rust disagree on words.
+fn has_unclear_sigma(name: &str) -> bool {
+    let is_letter = |c: char| c.is_ascii_alphabetic() || (('Ά'..='ώ').contains(&c) && c.is_alphabetic());
+    name.match_indices('Σ').any(|(at, sigma)| {
+        let after = &name[at + sigma.len()..];
+        let ends_word = name[..at].ends_with(is_letter) && (after.is_empty() || after.starts_with([' ', ',']));
+        !ends_word && !after.starts_with(is_letter)
+    })
 }
 
 impl Default for MappingRules {
@@ -71,7 +78,7 @@ impl MappingRules {
     /// Parses a list of `DEFAULT` and `RULE:pattern/replacement/`, with `L` or `U` behind for the case.
     ///
     /// # Errors
-    /// A rule is malformed, or its pattern is unsupported.
+    /// There is no rule, one is malformed, or its pattern is unsupported.
     pub fn parse(text: &str) -> Result<Self, MappingRuleError> {
         let (mut rules, mut rest) = (Vec::new(), text.trim());
         while !rest.is_empty() {
@@ -93,18 +100,19 @@ impl MappingRules {
                 None => return Err(MappingRuleError::TrailingText(behind.to_owned())),
             };
         }
-        Ok(if rules.is_empty() { Self::default() } else { Self(rules) })
+        if rules.is_empty() { Err(MappingRuleError::Empty) } else { Ok(Self(rules)) }
     }
 
-    /// The principal name for this subject; `None` if no rule matches, and the client must be rejected.
+    /// The principal name for this subject; `None` if no rule gives one for sure, and the client must be rejected.
     #[must_use]
     pub fn apply(&self, subject: &str) -> Option<String> {
-        self.0.iter().find_map(|rule| match rule {
-            Rule::Default => Some(subject.to_owned()),
-            Rule::Pattern { pattern, whole, replacement, case } => {
-                whole.is_match(subject).then(|| case.apply(replace(pattern, subject, replacement, usize::MAX)))
+        for rule in &self.0 {
+            let Rule::Pattern { condition, substitution, case } = rule else { return Some(subject.to_owned()) };
+            if condition.matches(subject).ok()? {
+                return substitution.apply(subject, true).and_then(|name| case.apply(name)).ok();
             }
-        })
+        }
+        None
     }
 }
 
@@ -117,11 +125,17 @@ fn parse_rule(text: &str) -> Result<(Rule, &str), MappingRuleError> {
         Some(b'U') => (Case::Upper, &rest[1..]),
         _ => (Case::AsIs, rest),
     };
-    let unsupported = |source| MappingRuleError::Pattern { pattern: pattern.to_owned(), source };
-    let anywhere = RegexBuilder::new(pattern).size_limit(MAPPING_RULE_BYTES_MAX).build().map_err(unsupported)?;
-    let replacement = parse_replacement(replacement, anywhere.captures_len())?;
-    let whole = whole_match(pattern, MAPPING_RULE_BYTES_MAX).map_err(unsupported)?;
-    Ok((Rule::Pattern { pattern: anywhere, whole, replacement, case }, rest))
+    let condition = JavaPattern::of_setting(pattern, MAPPING_RULE_BYTES_MAX);
+    let condition = condition.map_err(|why| MappingRuleError::of_pattern(pattern, why))?;
+    let substitution = Substitution::new(pattern, replacement, MAPPING_RULE_BYTES_MAX);
+    let substitution = substitution.map_err(|why| MappingRuleError::of_pattern(pattern, why))?;
+    // Kafka escapes each dollar before the number of a missing group, and so undoes an escape that is already there.
+    let groups = substitution.group_count();
+    let mut digits = replacement.split('$').skip(1).filter_map(|after| after.chars().next()?.to_digit(10));
+    if groups > 0 && digits.any(|digit| digit as usize > groups) {
+        return Err(MappingRuleError::DollarBeforeDigit(replacement.to_owned()));
+    }
+    Ok((Rule::Pattern { condition, substitution, case }, rest))
 }
 
 /// Splits at the first slash that no backslash stands before.
@@ -138,60 +152,6 @@ fn split_at_slash(text: &str) -> Option<(&str, &str)> {
     None
 }
 
-/// `$1` refers to a group, which the pattern must have. A backslash escapes the next character.
-pub(super) fn parse_replacement(text: &str, groups: usize) -> Result<Vec<Part>, MappingRuleError> {
-    let (mut parts, mut plain) = (Vec::new(), String::new());
-    let mut chars = text.chars().peekable();
-    while let Some(c) = chars.next() {
-        match c {
-            '\\' => plain.extend(chars.next()),
-            '$' => {
-                let mut group = None;
-                while let Some(digit) = chars.peek().and_then(|c| c.to_digit(10)) {
-                    let longer = group.unwrap_or(0) * 10 + digit as usize;
-                    if longer >= groups {
-                        break;
-                    }
-                    group = Some(longer);
-                    chars.next();
-                }
-                let group = group.ok_or_else(|| MappingRuleError::UnknownGroup(text.to_owned()))?;
-                parts.extend([Part::Text(std::mem::take(&mut plain)), Part::Group(group)]);
-            }
-            _ => plain.push(c),
-        }
-    }
-    parts.push(Part::Text(plain));
-    Ok(parts)
-}
-
-/// Replaces the first matches as Java's `replaceAll` does: an empty match directly after another match counts too.
-pub(super) fn replace(pattern: &Regex, subject: &str, replacement: &[Part], count_max: usize) -> String {
-    let mut name = String::new();
-    let mut copied = 0;
-    let mut from = 0;
-    for _ in 0..count_max {
-        let Some(captures) = (from <= subject.len()).then(|| pattern.captures_at(subject, from)).flatten() else {
-            break;
-        };
-        let Some(found) = captures.get(0) else { break };
-        name.push_str(&subject[copied..found.start()]);
-        replacement.iter().for_each(|part| name.push_str(text_of(part, &captures)));
-        copied = found.end();
-        let next = subject[copied..].chars().next().map_or(1, char::len_utf8);
-        from = if found.is_empty() { copied + next } else { copied };
-    }
-    name.push_str(&subject[copied..]);
-    name
-}
-
-fn text_of<'a>(part: &'a Part, captures: &Captures<'a>) -> &'a str {
-    match part {
-        Part::Text(text) => text,
-        Part::Group(group) => captures.get(*group).map_or("", |found| found.as_str()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -201,7 +161,6 @@ mod tests {
     #[test]
     fn the_first_rule_that_matches_the_whole_subject_names_the_client() {
         for (rules, name) in [
-            ("", Some(ALICE)),
             ("DEFAULT", Some(ALICE)),
             ("RULE:^CN=(.*?),.*$/$1/", Some("Alice")),
             ("RULE:^CN=(.*?),.*$/$1/L", Some("alice")),
@@ -218,8 +177,26 @@ mod tests {
     }
 
     #[test]
+    fn no_later_rule_names_a_subject_that_java_may_match() {
+        let apply = |rules, subject| MappingRules::parse(rules).unwrap().apply(subject);
+        assert_eq!(apply(r"RULE:CN=a$\s/x/,DEFAULT", "CN=a\n"), None);
+        assert_eq!(apply(r"RULE:CN=a\b./x/,DEFAULT", "CN=aä"), None);
+    }
+
+    #[test]
     fn what_is_no_rule_is_refused() {
-        for rules in ["RULE:a/b", "RULE:a", "default", "DEFAULT DEFAULT", "RULE:(/x/", "RULE:a/$1/", "RULE:(?=a)/x/"] {
+        for rules in [
+            "",
+            r"RULE:(a)/\$2/",
+            "RULE:(?:(a)b)*/$1/",
+            "RULE:a/b",
+            "RULE:a",
+            "default",
+            "DEFAULT DEFAULT",
+            "RULE:(/x/",
+            "RULE:a/$1/",
+            "RULE:(?=a)/x/",
+        ] {
             assert!(MappingRules::parse(rules).is_err(), "{rules}");
         }
     }

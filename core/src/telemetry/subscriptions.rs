@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::OnceLock;
 
-use regex::RegexSet;
-
 use crate::base::Uuid;
 use crate::compact::CompactCollect;
 use crate::config::list_elements;
 use crate::limits::{CLIENT_METRICS_NEW_PATTERNS_MAX, CLIENT_PATTERN_BYTES_MAX};
 use crate::metadata::ConfigOverrides;
-use crate::pattern::{PatternError, of_request, whole_match};
+use crate::pattern::PatternError;
+use crate::pattern::java::JavaPattern;
 use crate::protocol::{ApiError, ErrorCode, KafkaString};
 
 /// By default, clients push every five minutes.
@@ -128,7 +127,7 @@ impl Subscription {
                 );
                 return Err(ApiError::new(ErrorCode::POLICY_VIOLATION, message));
             }
-            of_request(&ClientPattern::parse(text)?.text).map_err(|why| match why {
+            JavaPattern::of_request(&ClientPattern::parse(text)?.text).map_err(|why| match why {
                 PatternError::Syntax(_) => illegal_pattern(text),
                 _ => illegal_pattern(&format!("{text:.256}: {why}")),
             })?;
@@ -159,7 +158,7 @@ pub(super) struct ClientPattern {
     label: Label,
     text: String,
     /// Set by the first match. A pattern that this broker cannot compile matches no client.
-    compiled: OnceLock<Option<RegexSet>>,
+    compiled: OnceLock<Option<JavaPattern>>,
 }
 
 impl ClientPattern {
@@ -175,8 +174,8 @@ impl ClientPattern {
 
     pub(super) fn matches(&self, client: &TelemetryClient) -> bool {
         // Kafka and earlier releases store patterns beyond the limits of requests.
-        let compile = || of_request(&self.text).or_else(|_| whole_match(&self.text, CLIENT_PATTERN_BYTES_MAX)).ok();
-        self.compiled.get_or_init(compile).as_ref().is_some_and(|regex| regex.is_match(&self.label.of(client)))
+        let compile = || JavaPattern::of_setting(&self.text, CLIENT_PATTERN_BYTES_MAX).ok();
+        self.compiled.get_or_init(compile).as_ref().is_some_and(|it| it.matches(&self.label.of(client)) == Ok(true))
     }
 }
 
@@ -212,6 +211,7 @@ mod tests {
             ("client_id=billing-.*, client_software_version = 4\\.3\\..*", true),
             ("client_id=billing-.*,client_source_address=10\\..*", false),
             ("client_source_port=40000", true),
+            (r"client_id=[\w-.]+\p{Digit}", true),
         ] {
             let subscription = parse(&[("metrics", "*"), ("match", patterns)]).unwrap();
             let client = client("apache-kafka-java");

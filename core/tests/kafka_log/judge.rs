@@ -18,7 +18,7 @@ pub(crate) enum Outcome {
 }
 
 /// A running program that takes a line and answers one.
-struct Process {
+pub(crate) struct Process {
     child: Child,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
@@ -33,7 +33,7 @@ pub(crate) struct LegacyJudge(Process);
 
 impl Process {
     /// Starts a program of tests/kafka-log with an empty folder of its own.
-    fn start(name: &str, program: &str, kafka: &str, fetch: &str) -> Self {
+    pub(crate) fn start(name: &str, program: &str, kafka: &str, fetch: &str) -> Self {
         let work = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests");
         let libs = work.join(".work").join(kafka).join("libs");
         assert!(libs.exists(), "run {fetch} first (needs Java and Maven)");
@@ -55,7 +55,7 @@ impl Process {
         Self { child, input, output, folder }
     }
 
-    fn call(&mut self, line: &str) -> String {
+    pub(crate) fn call(&mut self, line: &str) -> String {
         writeln!(self.input, "{line}").expect("the judge listens");
         let mut answer = String::new();
         self.output.read_line(&mut answer).expect("the judge answers");

@@ -4,6 +4,7 @@
 mod files;
 mod judge;
 mod legacy;
+mod names;
 mod our_log;
 mod recovery;
 mod retention;

@@ -1,11 +1,9 @@
 //! `sasl.kerberos.principal.to.local.rules`: turns a Kerberos principal into the name that ACLs and quotas use.
 
-use regex::{Regex, RegexBuilder, RegexSet};
-
 use super::KerberosError;
 use crate::limits::MAPPING_RULE_BYTES_MAX;
-use crate::pattern::{whole_match, without_quotes};
-use crate::security::mapping::{Case, MappingRuleError, Part, parse_replacement, replace};
+use crate::pattern::java::{JavaPattern, Substitution, Undecided};
+use crate::security::mapping::{Case, MappingRuleError};
 
 /// The rules of a listener. The first one that applies counts.
 #[derive(Clone, Debug)]
@@ -43,20 +41,21 @@ enum Rule {
     Default,
     Format {
         components: usize,
-        /// Group 0 is the realm.
         format: Vec<Part>,
         /// Must match the whole formatted name.
-        condition: Option<RegexSet>,
+        condition: Option<JavaPattern>,
         substitution: Option<Substitution>,
+        replaces_all: bool,
         case: Case,
     },
 }
 
+/// A part of a format.
 #[derive(Clone, Debug)]
-struct Substitution {
-    from: Regex,
-    to: Vec<Part>,
-    count_max: usize,
+enum Part {
+    Text(String),
+    /// Component 0 is the realm.
+    Component(usize),
 }
 
 impl NameRules {
@@ -77,12 +76,13 @@ impl NameRules {
             KerberosError::fatal(format!("{principal} gets no name by sasl.kerberos.principal.to.local.rules: {why}"))
         };
         let parts = split(principal).ok_or_else(|| refuse("it is neither name@REALM nor name/host@REALM"))?;
-        let Some(name) = self.rules.iter().find_map(|rule| rule.apply(&parts, default_realm)) else {
+        let Some(name) = self.rules.iter().find_map(|rule| rule.apply(&parts, default_realm).transpose()) else {
             return Err(refuse(&match default_realm {
                 Some(realm) => format!("no rule applies, and DEFAULT is only for the realm {realm}"),
                 None => "no rule applies, and krb5.conf has no default_realm for DEFAULT".to_owned(),
             }));
         };
+        let name = name.map_err(|why| refuse(&why.to_string()))?;
         if name.is_empty() || name.contains(['/', '@']) {
             return Err(refuse(&format!("a rule gives {name:?}, which is empty or still has / or @")));
         }
@@ -107,21 +107,20 @@ impl Rule {
         let (components, format) = head.split_once(':').ok_or_else(malformed)?;
         let components = components.parse().map_err(|_| malformed())?;
         let format = parse_format(format, components).ok_or_else(|| NameRuleError::UnknownComponent(text.into()))?;
-        let unsupported = |pattern: &str, source| MappingRuleError::Pattern { pattern: pattern.to_owned(), source };
         let mut condition = None;
         if let Some((pattern, after)) = rest.strip_prefix('(').and_then(|it| it.split_once(')')) {
-            let explain = |error| if pattern.contains('(') { malformed() } else { unsupported(pattern, error).into() };
-            condition = Some(whole_match(pattern, MAPPING_RULE_BYTES_MAX).map_err(explain)?);
+            let is_cut = pattern.contains('(');
+            let explain = |why| if is_cut { malformed() } else { MappingRuleError::of_pattern(pattern, why).into() };
+            condition = Some(JavaPattern::of_setting(pattern, MAPPING_RULE_BYTES_MAX).map_err(explain)?);
             rest = after;
         }
         let mut substitution = None;
+        let mut replaces_all = false;
         if let Some((pattern, after)) = rest.strip_prefix("s/").and_then(|it| it.split_once('/')) {
             let (to, after) = after.split_once('/').ok_or_else(malformed)?;
-            let from = RegexBuilder::new(&without_quotes(pattern)).size_limit(MAPPING_RULE_BYTES_MAX).build();
-            let from = from.map_err(|it| unsupported(pattern, it))?;
-            let to = parse_replacement(to, from.captures_len())?;
-            let count_max = if after.starts_with('g') { usize::MAX } else { 1 };
-            substitution = Some(Substitution { from, to, count_max });
+            let compiled = Substitution::new(pattern, to, MAPPING_RULE_BYTES_MAX);
+            substitution = Some(compiled.map_err(|why| MappingRuleError::of_pattern(pattern, why))?);
+            replaces_all = after.starts_with('g');
             rest = after.strip_prefix('g').unwrap_or(after);
         }
         let case = match rest.strip_prefix('/').unwrap_or(rest) {
@@ -130,30 +129,33 @@ impl Rule {
             "U" => Case::Upper,
             _ => return Err(malformed()),
         };
-        Ok(Self::Format { components, format, condition, substitution, case })
+        Ok(Self::Format { components, format, condition, substitution, replaces_all, case })
     }
 
-    fn apply(&self, parts: &[&str], default_realm: Option<&str>) -> Option<String> {
-        let Self::Format { components, format, condition, substitution, case } = self else {
-            return parts.get(1).filter(|_| parts.first().copied() == default_realm).map(|name| (*name).to_owned());
+    /// `None` if the rule does not apply.
+    fn apply(&self, parts: &[&str], default_realm: Option<&str>) -> Result<Option<String>, Undecided> {
+        let Self::Format { components, format, condition, substitution, replaces_all, case } = self else {
+            return Ok(parts.get(1).filter(|_| parts.first().copied() == default_realm).map(|name| (*name).to_owned()));
         };
         if parts.len() - 1 != *components {
-            return None;
+            return Ok(None);
         }
         let mut name = String::new();
         for part in format {
             name.push_str(match part {
                 Part::Text(text) => text,
-                Part::Group(number) => parts.get(*number)?,
+                Part::Component(number) => parts[*number],
             });
         }
-        if condition.as_ref().is_some_and(|condition| !condition.is_match(&name)) {
-            return None;
+        if let Some(condition) = condition
+            && !condition.matches(&name)?
+        {
+            return Ok(None);
         }
-        if let Some(Substitution { from, to, count_max }) = substitution {
-            name = replace(from, &name, to, *count_max);
+        if let Some(substitution) = substitution {
+            name = substitution.apply(&name, *replaces_all)?;
         }
-        Some(case.apply(name))
+        case.apply(name).map(Some)
     }
 }
 
@@ -164,7 +166,7 @@ fn parse_format(format: &str, components: usize) -> Option<Vec<Part>> {
     for piece in pieces {
         let text = piece.trim_start_matches(|c: char| c.is_ascii_digit());
         let number = piece.strip_suffix(text)?.parse().ok().filter(|number| *number <= components)?;
-        parts.extend([Part::Group(number), Part::Text(text.to_owned())]);
+        parts.extend([Part::Component(number), Part::Text(text.to_owned())]);
     }
     Some(parts)
 }
@@ -199,6 +201,8 @@ mod tests {
             ("RULE:[1:$1]s/a/o/g/U", "anna@HOME", Some("ONNO")),
             ("RULE:[1:$1]s/A/o/L", "ANNA@HOME", Some("onna")),
             ("RULE:[1:$1](app\\..*)s/app\\.(.*)/$1-app/", "app.pay@HOME", Some("pay-app")),
+            (r"RULE:[1:$1](\w+)/L", "\u{212A}afka@HOME", None),
+            (r"RULE:[1:$1]([\w-.]+)s/(?<first>\p{Alnum}+).*/${first}/", "a1-b.c@HOME", Some("a1")),
             ("RULE:[1:$1]s/.*/x/", "alice@HOME", Some("x")),
             ("RULE:[1:$1]s/.*/x/g", "alice@HOME", Some("xx")),
         ] {
@@ -228,6 +232,7 @@ mod tests {
             "RULE:[1:$1]s/a/b",
             "RULE:[1:$1]s/a/$1/",
             "RULE:[1:$1]/L/g",
+            r"RULE:[1:$1]s/a/b\/",
         ] {
             assert!(NameRules::parse([rule].into_iter()).is_err(), "{rule}");
         }
