@@ -42,7 +42,16 @@ impl Reader {
     pub(super) fn kerberos(&mut self, security: &ListenerSecurity, entry: &JaasEntry) -> Option<KerberosConfig> {
         let mut refuse = |name, why: String| self.errors.push(security.error_of_mechanism(PREFIX, name, &why));
         let acceptor = Acceptor::read(entry).map_err(|why| refuse("sasl.jaas.config", why.to_string()));
-        let rules = NameRules::parse(elements(security.of_mechanism(PREFIX, RULES).unwrap_or_default()));
+        let texts = || elements(security.value(RULES).unwrap_or_default());
+        // To obey such a line would rename the users of a former Kafka broker. To ignore it would rename those of a
+        // node whose operator has seen it act.
+        if !elements(security.of_mechanism(PREFIX, RULES).unwrap_or_default()).eq(texts()) {
+            let why = "Kafka ignores these rules, because their name has the mechanism; remove the line to keep the \
+                       user names that Kafka gives, or remove `gssapi.` from its name to apply the rules";
+            refuse(RULES, why.to_owned());
+            return None;
+        }
+        let rules = NameRules::parse(texts());
         let rules = rules.map_err(|why| refuse(RULES, why.to_string()));
         Some(KerberosConfig { acceptor: Arc::new(acceptor.ok()?), rules: rules.ok()? })
     }
