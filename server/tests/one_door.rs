@@ -59,6 +59,7 @@ const UNSAFE_HOMES: &[&str] = &[
     "server/src/sys/tests/",
     "server/src/sys/tokio/readable.rs",
     "server/gssapi/src/handles.rs",
+    "server/gssapi/src/krb5.rs",
     "server/gssapi/src/library.rs",
     "core/ring/src/",
     "perf/src/run_file/run_generated.rs",

@@ -24,11 +24,15 @@ const INTEGRITY_FLAG: u32 = 32;
 const MAJOR_STATUS: c_int = 1;
 const MINOR_STATUS: c_int = 2;
 
+/// The code of `krb5.h` for a message that a replay cache knows.
+pub(crate) const REPLAY: i32 = -1_765_328_350;
+
 /// Codes of `krb5.h` that may pass. Kafka retries the first three: a client or a ticket that is not yet valid, and a
 /// replay, which two connections in one microsecond can cause. The others mean that no KDC answers.
-const RETRIABLE: [i32; 5] = [-1_765_328_363, -1_765_328_351, -1_765_328_350, -1_765_328_228, -1_765_328_355];
+const RETRIABLE: [i32; 5] = [-1_765_328_363, -1_765_328_351, REPLAY, -1_765_328_228, -1_765_328_355];
 
 /// A failed call.
+#[derive(Clone)]
 pub(crate) struct Failure {
     /// An `errno`, or a negative code of `krb5.h`.
     pub(crate) code: i32,
@@ -50,6 +54,10 @@ impl From<KerberosError> for Failure {
     fn from(error: KerberosError) -> Self {
         Self { code: 0, text: error.message }
     }
+}
+
+pub(crate) fn c_string(text: &str) -> Result<CString, Failure> {
+    CString::new(text).map_err(|_| Failure { code: 0, text: "a path or a name has a NUL character".to_owned() })
 }
 
 fn oid(der: &'static [u8]) -> Oid {
@@ -165,8 +173,7 @@ impl Credential {
     pub(crate) fn acquire(principal: Option<&str>, usage: Usage, store: &[(&CStr, &str)]) -> Result<Self, Failure> {
         let mut credential = Self(library()?, null_mut());
         let name = principal.map(Name::of_principal).transpose()?;
-        let values = store.iter().map(|(_, value)| CString::new(*value)).collect::<Result<Vec<_>, _>>();
-        let values = values.map_err(|_| Failure { code: 0, text: "a path has a NUL character".to_owned() })?;
+        let values = store.iter().map(|(_, value)| c_string(value)).collect::<Result<Vec<_>, _>>()?;
         let pairs =
             store.iter().zip(&values).map(|((key, _), value)| KeyValue { key: key.as_ptr(), value: value.as_ptr() });
         let pairs: Vec<_> = pairs.collect();
@@ -302,58 +309,5 @@ impl Drop for SecurityContext {
     fn drop(&mut self) {
         // SAFETY: the handle is null or live, and the token is optional.
         unsafe { (self.0.gss_delete_sec_context)(&mut 0, &mut self.1, null_mut()) };
-    }
-}
-
-/// A context of libkrb5, for the few things that GSS-API cannot do.
-pub(crate) struct Krb5(&'static Library, Handle);
-
-impl Krb5 {
-    /// Reads `krb5.conf`.
-    pub(crate) fn new() -> Result<Self, Failure> {
-        let library = library()?;
-        let mut context = null_mut();
-        // SAFETY: the argument is a reference.
-        let code = unsafe { (library.krb5_init_context)(&mut context) };
-        if code == 0 {
-            return Ok(Self(library, context));
-        }
-        // SAFETY: both calls allow a null context. The first always returns a C string, which is copied and then freed.
-        unsafe {
-            let message = (library.krb5_get_error_message)(null_mut(), code);
-            let text = CStr::from_ptr(message).to_string_lossy().into_owned();
-            (library.krb5_free_error_message)(null_mut(), message);
-            Err(Failure { code, text })
-        }
-    }
-
-    pub(crate) fn default_realm(&self) -> Option<String> {
-        let mut realm = null_mut();
-        // SAFETY: the context is live. After a success, `realm` is a C string, which is copied and then freed.
-        unsafe {
-            ((self.0.krb5_get_default_realm)(self.1, &mut realm) == 0).then(|| {
-                let copy = CStr::from_ptr(realm).to_string_lossy().into_owned();
-                (self.0.krb5_free_default_realm)(self.1, realm);
-                copy
-            })
-        }
-    }
-
-    pub(crate) fn destroy_cache(&self, name: &str) {
-        let Ok(name) = CString::new(name) else { return };
-        let mut cache = null_mut();
-        // SAFETY: the context is live, and the second call consumes the handle of the first.
-        unsafe {
-            if (self.0.krb5_cc_resolve)(self.1, name.as_ptr(), &mut cache) == 0 {
-                (self.0.krb5_cc_destroy)(self.1, cache);
-            }
-        }
-    }
-}
-
-impl Drop for Krb5 {
-    fn drop(&mut self) {
-        // SAFETY: the context is live.
-        unsafe { (self.0.krb5_free_context)(self.1) };
     }
 }

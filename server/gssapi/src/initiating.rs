@@ -16,8 +16,6 @@ pub(crate) type Target = (Arc<Initiator>, String);
 
 /// Codes of `krb5.h`.
 pub(crate) const UNKNOWN_SERVICE: i32 = -1_765_328_377;
-pub(crate) const PREAUTHENTICATION_FAILED: i32 = -1_765_328_360;
-pub(crate) const BAD_INTEGRITY: i32 = -1_765_328_353;
 const TICKET_EXPIRED: i32 = -1_765_328_352;
 
 static QUEUES: Queues<Target> = Queues::new("the KDC, or for DNS");

@@ -4,7 +4,7 @@
 //! last that long. Each target has its own tickets: the library locks a credential while it waits for the KDC.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -15,8 +15,10 @@ use corelane_core::limits::{
 use corelane_core::security::kerberos::Ticket;
 
 use crate::files::check_keytab;
-use crate::handles::{Credential, Failure, Krb5, Usage};
-use crate::initiating::{BAD_INTEGRITY, PREAUTHENTICATION_FAILED, Target, UNKNOWN_SERVICE, begin};
+use crate::handles::{Credential, Failure, Usage};
+use crate::initiating::{Target, UNKNOWN_SERVICE, begin};
+use crate::krb5::{Krb5, name_in_memory};
+use crate::refused::unless_refused;
 
 const PAUSE_MIN: Duration = Duration::from_millis(KERBEROS_RENEWAL_PAUSE_MS_MIN);
 const PAUSE_MAX: Duration = Duration::from_millis(KERBEROS_RENEWAL_PAUSE_MS_MAX);
@@ -45,13 +47,6 @@ impl Kept {
 /// The name of a ticket cache in this process.
 struct MemoryCache(String);
 
-impl MemoryCache {
-    fn new() -> Self {
-        static NEXT: AtomicU64 = AtomicU64::new(0);
-        Self(format!("MEMORY:corelane-{}", NEXT.fetch_add(1, Ordering::Relaxed)))
-    }
-}
-
 impl Drop for MemoryCache {
     fn drop(&mut self) {
         let _ = Krb5::new().inspect(|krb5| krb5.destroy_cache(&self.0));
@@ -75,20 +70,15 @@ pub(crate) fn ticket_for(target: &Target) -> Result<Ticket, Failure> {
 /// Asks the KDC.
 fn buy(target: &Target) -> Result<Ticket, Failure> {
     let (initiator, _) = target;
-    let cache = MemoryCache::new();
+    let cache = MemoryCache(name_in_memory());
     let path = initiator.keytab.as_deref().unwrap_or_default();
     check_keytab(initiator.name(), path)?;
-    let explained = |failure: Failure| match failure.code {
-        BAD_INTEGRITY | PREAUTHENTICATION_FAILED => {
-            failure.with_remedy(&format!("the KDC has another key than {path}, so export that again"))
-        }
-        _ => failure,
-    };
     let keytab = format!("FILE:{path}");
     let store = [(c"client_keytab", keytab.as_str()), (c"ccache", &cache.0)];
-    let credential = Credential::acquire(initiator.principal.as_deref(), Usage::Initiate, &store).map_err(explained)?;
+    let log_in = || Credential::acquire(initiator.principal.as_deref(), Usage::Initiate, &store);
+    let credential = unless_refused(initiator.name(), path, log_in)?;
     let is_refused = Arc::default();
-    let (ticket, life) = begin(target, &credential, Arc::clone(&is_refused)).map_err(explained)?;
+    let (ticket, life) = begin(target, &credential, Arc::clone(&is_refused))?;
     let since = Instant::now();
     let renewal_at = since + (life / 2).max(PAUSE_MIN);
     keep(target, Kept { credential, since, renewal_at, expires_at: since + life, is_refused, _cache: cache });

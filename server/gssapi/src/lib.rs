@@ -8,8 +8,10 @@ mod files;
 mod handles;
 mod initiating;
 mod kept;
+mod krb5;
 mod library;
 mod queues;
+mod refused;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +20,7 @@ use bytes::Bytes;
 use corelane_core::security::kerberos::{Context, KerberosError};
 
 pub use accepting::{TicketCheck, accept};
-pub use files::check_keytab;
+pub use files::{check_keytab, default_realm};
 use handles::{Name, SecurityContext};
 pub use initiating::{check_initiator, get_ticket};
 

@@ -8,7 +8,7 @@ use corelane_core::security::kerberos::KerberosError;
 
 const FILE_NAME: &str = "libgssapi_krb5.so.2";
 
-/// A name, credential, context or ticket cache of the library.
+/// A name, credential, context, keytab or ticket cache of the library.
 pub(crate) type Handle = *mut c_void;
 
 #[repr(C)]
@@ -39,6 +39,25 @@ pub(crate) struct KeyValue {
 pub(crate) struct KeyValueSet {
     pub(crate) count: u32,
     pub(crate) elements: *const KeyValue,
+}
+
+/// `krb5_keytab_entry`
+#[repr(C)]
+pub(crate) struct KeytabEntry {
+    _magic: i32,
+    pub(crate) principal: Handle,
+    _timestamp: i32,
+    _version: u32,
+    _key: Key,
+}
+
+/// `krb5_keyblock`
+#[repr(C)]
+struct Key {
+    _magic: i32,
+    _kind: i32,
+    _length: u32,
+    _contents: *mut u8,
 }
 
 macro_rules! functions {
@@ -99,6 +118,16 @@ functions! {
     krb5_free_error_message(context: Handle, message: *const c_char);
     krb5_get_default_realm(context: Handle, realm: &mut *mut c_char) -> i32;
     krb5_free_default_realm(context: Handle, realm: *mut c_char);
+    krb5_parse_name(context: Handle, text: *const c_char, principal: &mut Handle) -> i32;
+    krb5_principal_compare(context: Handle, one: Handle, other: Handle) -> u32;
+    krb5_free_principal(context: Handle, principal: Handle);
+    krb5_kt_resolve(context: Handle, name: *const c_char, keytab: &mut Handle) -> i32;
+    krb5_kt_start_seq_get(context: Handle, keytab: Handle, cursor: &mut Handle) -> i32;
+    krb5_kt_next_entry(context: Handle, keytab: Handle, entry: &mut KeytabEntry, cursor: &mut Handle) -> i32;
+    krb5_kt_end_seq_get(context: Handle, keytab: Handle, cursor: &mut Handle) -> i32;
+    krb5_kt_add_entry(context: Handle, keytab: Handle, entry: &mut KeytabEntry) -> i32;
+    krb5_kt_close(context: Handle, keytab: Handle) -> i32;
+    krb5_free_keytab_entry_contents(context: Handle, entry: &mut KeytabEntry) -> i32;
     krb5_cc_resolve(context: Handle, name: *const c_char, cache: &mut Handle) -> i32;
     krb5_cc_destroy(context: Handle, cache: Handle) -> i32;
 }
