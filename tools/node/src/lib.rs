@@ -22,6 +22,7 @@ use corelane_tools::commands::{
 };
 use corelane_tools::kafka_tools::{self, ServerStart};
 use corelane_tools::support::failure::exit_code;
+use corelane_tools::support::java_options::apply_kerberos_file;
 
 use crate::command_line::completion;
 use crate::commands::{check, setup, start, tiered, web};
@@ -123,6 +124,9 @@ enum Command {
 /// Runs the command that the arguments of the process name. `--version` prints `version`.
 #[must_use]
 pub fn run(version: &'static str) -> ExitCode {
+    if let Err(error) = apply_kerberos_file() {
+        return exit_code(Err(error.into()), "corelane");
+    }
     // The command of a container would ignore Ctrl-C and `docker stop`.
     if std::process::id() == 1
         && let Err(error) = let_stop_signals_end_the_process()

@@ -106,6 +106,9 @@ pub fn configure_with(
         Ok((mut config, mut notices)) => {
             notices.extend(metadata_directory::locate(&mut config, &all)?);
             notices.extend(java.kerberos_notice().filter(|_| config.uses_kerberos()));
+            if config.security.iter().any(|security| security.kerberos().is_some()) {
+                java.check_realm(corelane_gssapi::default_realm).map_err(|error| refused(&[error]))?;
+            }
             store_directory::check(&config)?;
             Ok((config, [hints, notices].concat()))
         }

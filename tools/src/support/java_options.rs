@@ -1,16 +1,36 @@
-//! The system properties (`-Dname=value`) that Kafka's scripts would pass to a Java VM. Two of them act here.
+//! The system properties (`-Dname=value`) that Kafka's scripts would pass to a Java VM. Three of them act here.
 
 use std::collections::BTreeMap;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
+use std::process::Command;
 
-use corelane_core::config::{Notice, Setting, SettingSource};
+use corelane_core::config::{ConfigError, Notice, Setting, SettingSource};
 
 const KAFKA_OPTS: &str = "KAFKA_OPTS";
 /// In the order in which a Java VM would see them. The last value of a property wins.
 const VARIABLES: [&str; 4] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", KAFKA_OPTS, "EXTRA_ARGS"];
 const JAAS_FILE: &str = "java.security.auth.login.config";
 const KERBEROS_FILE: &str = "java.security.krb5.conf";
+const KERBEROS_REALM: &str = "java.security.krb5.realm";
+const KRB5_CONFIG: &str = "KRB5_CONFIG";
 const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
+
+/// Executes the program again with `KRB5_CONFIG`, if that is unset and Java's option names a file. The Kerberos library
+/// takes the path only from that variable, and a process cannot safely change its own environment.
+///
+/// # Errors
+/// The program cannot be executed.
+pub fn apply_kerberos_file() -> std::io::Result<()> {
+    let options = JavaOptions::of_process();
+    let Some((path, _)) = options.properties.get(KERBEROS_FILE) else { return Ok(()) };
+    if path.is_empty() || std::env::var_os(KRB5_CONFIG).is_some() {
+        return Ok(());
+    }
+    let mut arguments = std::env::args_os();
+    let name = arguments.next().unwrap_or_default();
+    Err(Command::new(std::env::current_exe()?).arg0(name).args(arguments).env(KRB5_CONFIG, path).exec())
+}
 
 #[derive(Default)]
 pub struct JavaOptions {
@@ -28,13 +48,13 @@ impl JavaOptions {
     }
 
     pub fn of(variable: impl Fn(&str) -> Option<String>) -> Self {
-        let mut options = Self { kerberos_file: variable("KRB5_CONFIG"), ..Self::default() };
+        let mut options = Self { kerberos_file: variable(KRB5_CONFIG), ..Self::default() };
         for source in VARIABLES {
             for word in variable(source).unwrap_or_default().split_whitespace() {
                 // The list form of a compose file keeps quotes in the value.
                 let property = word.trim_matches('"').strip_prefix("-D").and_then(|rest| rest.split_once('='));
                 if source == KAFKA_OPTS {
-                    let is_used = matches!(property, Some((JAAS_FILE | ALLOWED_URLS, _)));
+                    let is_used = matches!(property, Some((JAAS_FILE | KERBEROS_FILE | ALLOWED_URLS, _)));
                     options.has_used |= is_used;
                     options.has_unused |= !is_used;
                 }
@@ -84,12 +104,23 @@ impl JavaOptions {
         Some(expanded + rest)
     }
 
-    /// A notice if Java would read another `krb5.conf` than the system's library does.
+    /// A notice if `KRB5_CONFIG` overrides the `krb5.conf` that Java would read.
     pub(super) fn kerberos_notice(&self) -> Option<Notice> {
         let (path, location) = self.properties.get(KERBEROS_FILE)?;
-        let used = self.kerberos_file.as_deref().unwrap_or("/etc/krb5.conf");
+        let used = self.kerberos_file.as_deref()?;
         let message = format!("-D{KERBEROS_FILE} has no effect, and Kerberos reads {used}; set KRB5_CONFIG={path}");
         (path != used).then(|| Notice { location: location.clone(), message })
+    }
+
+    /// Refuses an option that gives Java another default realm. The rule `DEFAULT` admits the users of that realm.
+    pub(super) fn check_realm(&self, default_realm: impl FnOnce() -> Option<String>) -> Result<(), ConfigError> {
+        let Some((realm, location)) = self.properties.get(KERBEROS_REALM) else { return Ok(()) };
+        let Some(other) = default_realm().filter(|other| other != realm) else { return Ok(()) };
+        let message = format!(
+            "-D{KERBEROS_REALM} names {realm}, but Kerberos takes its default realm {other} from krb5.conf, so other \
+             principals would get the users' names; set default_realm = {realm} there, or remove the option"
+        );
+        Err(ConfigError { location: location.clone(), message })
     }
 
     /// A notice if `KAFKA_OPTS` has options for the Java VM itself.
