@@ -10,10 +10,12 @@ use bytes::Bytes;
 use super::segment::{RemoteSegment, SegmentChange, SegmentState, SegmentUpdate};
 use crate::base::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, Uuid};
 use crate::compact::CompactSort;
+use crate::limits::REMOTE_METADATA_BATCH_BYTES;
 use crate::log::epochs::EpochEntry;
 use crate::partition_key::PartitionKey;
 use crate::protocol::wire::{DecodeError, EncodeError, Reader, Writer};
 use crate::record::key_hash::murmur2;
+use crate::record::{BatchBuilder, BatchOptions};
 
 const FRAME_VERSION: u32 = 1;
 const RECORD_VERSION: u32 = 0;
@@ -111,6 +113,23 @@ impl RemoteRecord {
             SegmentChange::Update(update) => write_update(writer, update),
         }
     }
+}
+
+/// Builds a batch of the first records, and removes them.
+///
+/// # Errors
+/// A record could not be read again.
+pub fn take_batch(records: &mut &[RemoteRecord], now: Timestamp) -> Result<Bytes, InvalidRecord> {
+    let mut batch = BatchBuilder::new(BatchOptions::default());
+    while batch.size_bytes() < REMOTE_METADATA_BATCH_BYTES
+        && let Some(record) = records.split_off_first()
+    {
+        let value = record.encode();
+        // One unreadable record would stop every replay of its partition, also Kafka's.
+        RemoteRecord::decode(&value).map_err(|error| InvalidRecord(format!("a record is invalid: {error}")))?;
+        batch.append(now, None, Some(&value), &[]);
+    }
+    batch.build().map(|batch| batch.bytes().clone()).map_err(|error| InvalidRecord(error.to_string()))
 }
 
 /// Checks that Kafka would accept the record of this segment.

@@ -1,17 +1,18 @@
 //! Replays one partition of the metadata topic: from its batches to the histories of the partitions that map to it.
 //!
 //! A history that lacks records looks like a log with fewer remote segments, and its leader would give those up. So a
-//! replay stops at each [`Loss`], unless the operator has accepted it.
+//! replay stops at each [`Loss`], unless a rebuild has made up for it, or the operator has accepted it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::METADATA_TOPIC;
 use super::history::RemoteHistory;
 use super::records::{RemoteRecord, metadata_partition};
-use super::segment::{SegmentChange, SegmentState};
-use crate::base::{LeaderEpoch, Offset, PartitionIndex};
+use super::segment::{SegmentChange, SegmentState, SegmentUpdate};
+use crate::base::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, Uuid};
 use crate::limits::REMOTE_METADATA_OPENED_BYTES_MAX;
 use crate::partition_key::PartitionKey;
 use crate::record::{Batch, BatchError, Batches};
@@ -25,13 +26,21 @@ pub struct Position {
     pub offset: Offset,
     /// That of the batch before. With it, a leader notices that its log has diverged (KIP-595).
     pub epoch: LeaderEpoch,
+    /// The number of earlier offsets whose records were lost.
+    pub lost: i64,
 }
 
 impl Position {
     /// A position without a batch before it.
     #[must_use]
     pub const fn at(offset: Offset) -> Self {
-        Self { offset, epoch: LeaderEpoch::NONE }
+        Self { offset, epoch: LeaderEpoch::NONE, lost: 0 }
+    }
+
+    /// The position at a log start, below which the records are removed.
+    #[must_use]
+    pub fn skipped_to(self, start: Offset) -> Self {
+        Self { lost: self.lost.saturating_add(start.0.saturating_sub(self.offset.0)), ..Self::at(start) }
     }
 }
 
@@ -58,8 +67,8 @@ pub struct Source {
     pub index: PartitionIndex,
     /// The number of partitions of the metadata topic.
     pub partitions: usize,
-    /// The value of [`SKIP_LOST_SETTING`].
-    pub skips_lost: bool,
+    /// The replay goes on behind the losses before this offset.
+    pub skips_below: Offset,
 }
 
 /// The result of [`Source::decode`].
@@ -67,11 +76,42 @@ pub struct Source {
 pub struct Decoded {
     pub records: Vec<RemoteRecord>,
     pub next: Position,
-    /// The first loss. Unless it was skipped, `next` is before its batch.
+    /// The loss whose batch is at `next`.
     pub loss: Option<Loss>,
+    /// The first loss that was skipped.
+    pub skipped: Option<Loss>,
+    /// A [repair](Source::repair) has made up for all losses before this offset.
+    pub repaired_to: Offset,
+    /// The number of lost offsets before that.
+    pub repaired: i64,
+}
+
+/// The contents of one batch.
+#[derive(Default)]
+struct Part {
+    records: Vec<RemoteRecord>,
+    /// The offsets that are not lost.
+    intact: i64,
+    loss: Option<Loss>,
 }
 
 impl Source {
+    /// The record with which a rebuild ends. It states how many offsets the rebuild has found `lost`, so it does not
+    /// cover a later loss. To Kafka, it deletes an unknown segment of an unknown partition.
+    #[must_use]
+    pub fn repair(self, lost: i64, now: Timestamp) -> Option<RemoteRecord> {
+        let mut keys = (0..i32::MAX).map(|it| PartitionKey { topic: Uuid::METADATA_TOPIC, index: PartitionIndex(it) });
+        let partition = keys.find(|key| metadata_partition(*key, self.partitions) == self.index)?;
+        let change = SegmentChange::Update(SegmentUpdate {
+            id: Uuid::METADATA_TOPIC,
+            state: SegmentState::DeletionFinished,
+            broker: NodeId(-1),
+            event_time: now,
+            custom_metadata: Some(Bytes::copy_from_slice(&lost.to_be_bytes())),
+        });
+        Some(RemoteRecord { topic: METADATA_TOPIC.to_owned(), partition, change })
+    }
+
     /// Decodes the whole batches of a fetch at `from`, or the first of them if they hold very much.
     #[must_use]
     pub fn decode(self, batches: Bytes, from: Position) -> Decoded {
@@ -79,19 +119,38 @@ impl Source {
         let mut opened_bytes = 0;
         for batch in Batches::new(batches) {
             let offset = decoded.next.offset;
-            let mut part = Decoded { next: Position::at(offset.plus(1)), ..Decoded::default() };
-            match &batch {
+            let mut part = Part::default();
+            let next = match &batch {
                 Err(BatchError::Incomplete { .. }) => break,
-                Err(error) => part.loss = Some(Loss::Unreadable(offset, error.to_string())),
+                Err(error) => {
+                    part.loss = Some(Loss::Unreadable(offset, error.to_string()));
+                    Position::at(offset.plus(1))
+                }
                 Ok(batch) if batch.header().last_offset() < offset => continue,
-                Ok(batch) => opened_bytes += self.decode_batch(batch, offset, &mut part),
-            }
-            decoded.loss = decoded.loss.or(part.loss);
-            if decoded.loss.is_some() && !self.skips_lost {
+                Ok(batch) => {
+                    opened_bytes += self.decode_batch(batch, offset, &mut part);
+                    Position {
+                        epoch: batch.header().leader_epoch(),
+                        ..Position::at(batch.header().last_offset().plus(1))
+                    }
+                }
+            };
+            if part.loss.is_some() && offset >= self.skips_below {
+                decoded.loss = part.loss;
                 break;
             }
-            decoded.records.append(&mut part.records);
-            decoded.next = part.next;
+            decoded.skipped = decoded.skipped.or(part.loss);
+            decoded.next = Position { lost: decoded.next.skipped_to(next.offset).lost - part.intact, ..next };
+            for record in part.records {
+                match repaired_by(&record) {
+                    Some(lost) if lost >= decoded.next.lost => {
+                        decoded.repaired_to = next.offset;
+                        decoded.repaired = decoded.next.lost;
+                    }
+                    Some(_) => {}
+                    None => decoded.records.push(record),
+                }
+            }
             if opened_bytes >= REMOTE_METADATA_OPENED_BYTES_MAX {
                 break;
             }
@@ -100,10 +159,9 @@ impl Source {
     }
 
     /// Returns the size of the decompressed payload.
-    fn decode_batch(self, batch: &Batch, from: Offset, part: &mut Decoded) -> usize {
+    fn decode_batch(self, batch: &Batch, from: Offset, part: &mut Part) -> usize {
         let header = batch.header();
         let mut lost = |loss| _ = part.loss.get_or_insert(loss);
-        part.next = Position { offset: header.last_offset().plus(1), epoch: header.leader_epoch() };
         let opened = match batch.is_crc_valid() {
             true => batch.open(REMOTE_METADATA_OPENED_BYTES_MAX).map_err(|error| error.to_string()),
             false => Err("its batch has a wrong checksum".to_owned()),
@@ -119,6 +177,7 @@ impl Source {
         if header.base_offset() > from || (!is_control && header.record_count() <= header.last_offset_delta()) {
             lost(Loss::Removed(from));
         }
+        part.intact = i64::from(is_control);
         for record in batch.records(&opened).filter(|_| !is_control) {
             let Ok(record) = record.inspect_err(|error| lost(Loss::Unreadable(from, error.to_string()))) else { break };
             let offset = header.base_offset().plus(record.offset_delta.into());
@@ -129,7 +188,10 @@ impl Source {
                 Ok(Some(record)) if metadata_partition(record.partition, self.partitions) != self.index => {
                     lost(Loss::Misplaced(offset));
                 }
-                Ok(record) => part.records.extend(record),
+                Ok(record) => {
+                    part.intact += 1;
+                    part.records.extend(record);
+                }
                 Err(error) => lost(Loss::Unreadable(offset, error.to_string())),
             }
         }
@@ -137,8 +199,15 @@ impl Source {
     }
 }
 
+/// The number of lost offsets, if this is a [repair](Source::repair).
+fn repaired_by(record: &RemoteRecord) -> Option<i64> {
+    let SegmentChange::Update(update) = &record.change else { return None };
+    let stated = update.custom_metadata.as_deref().filter(|_| record.partition.topic == Uuid::METADATA_TOPIC)?;
+    Some(i64::from_be_bytes(stated.try_into().ok()?))
+}
+
 /// The histories that one metadata partition describes.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Histories {
     /// With their topics' names. An empty one still knows how far segments were deleted.
     partitions: BTreeMap<PartitionKey, (Arc<str>, RemoteHistory)>,
@@ -203,13 +272,13 @@ pub fn have_taken_effect(records: &[RemoteRecord], history: &RemoteHistory) -> b
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::base::{NodeId, Timestamp, Uuid};
     use crate::log::epochs::EpochEntry;
     use crate::record::{BatchBuilder, BatchOptions, Codec, Compression};
     use crate::remote::segment::RemoteSegment;
 
     const PARTITION: PartitionKey = PartitionKey { topic: Uuid([7; 16]), index: PartitionIndex(0) };
-    const SOURCE: Source = Source { index: PartitionIndex(0), partitions: 1, skips_lost: false };
+    const SOURCE: Source = Source { index: PartitionIndex(0), partitions: 1, skips_below: Offset(0) };
+    const SKIPPING: Source = Source { skips_below: Offset(i64::MAX), ..SOURCE };
 
     pub(in crate::remote) fn segment(number: u8) -> RemoteSegment {
         let start = Offset(i64::from(number) * 10);
@@ -264,7 +333,10 @@ pub(super) mod tests {
         ];
         let decoded = SOURCE.decode(fetched.concat().into(), Position::at(Offset(1)));
         assert_eq!(decoded.records, [2, 3, 4].map(|number| record(number, SegmentState::CopyStarted)));
-        assert_eq!((decoded.next, decoded.loss), (Position { offset: Offset(5), epoch: LeaderEpoch(3) }, None));
+        assert_eq!(
+            (decoded.next, decoded.loss),
+            (Position { offset: Offset(5), epoch: LeaderEpoch(3), lost: 0 }, None)
+        );
     }
 
     #[test]
@@ -278,9 +350,22 @@ pub(super) mod tests {
             let stopped = SOURCE.decode(fetched.clone(), Position::default());
             assert_eq!((stopped.records.len(), stopped.next.offset), (1, Offset(1)), "{why}");
             assert!(stopped.loss.as_ref().unwrap().to_string().contains(why), "{:?}", stopped.loss);
-            let skipped = Source { skips_lost: true, ..SOURCE }.decode(fetched, Position::default());
-            assert_eq!((skipped.records.len(), skipped.next.offset, skipped.loss), (kept, Offset(4), stopped.loss));
+            let skipped = SKIPPING.decode(fetched, Position::default());
+            assert_eq!((skipped.records.len(), skipped.next.offset, skipped.skipped), (kept, Offset(4), stopped.loss));
+            assert_eq!(skipped.next.lost, 4 - kept as i64, "{why}");
         }
+    }
+
+    #[test]
+    fn a_repair_covers_only_the_losses_that_its_rebuild_has_seen() {
+        let repair = SOURCE.repair(2, Timestamp(0)).unwrap().encode();
+        let batches = [plain(2, &[added(1)]), plain(3, &[repair]), plain(5, &[added(2)])];
+        let decoded = SKIPPING.decode(batches.concat().into(), Position::default());
+        assert_eq!((decoded.repaired_to, decoded.records.len()), (Offset(4), 2));
+        let repaired = Source { skips_below: Offset(4), ..SOURCE }.decode(batches.concat().into(), Position::default());
+        assert_eq!((repaired.records.len(), repaired.loss), (1, Some(Loss::Removed(Offset(4)))));
+        let shortened = SKIPPING.decode(batches[1..].concat().into(), Position::default().skipped_to(Offset(3)));
+        assert_eq!(shortened.repaired_to, Offset(0));
     }
 
     #[test]

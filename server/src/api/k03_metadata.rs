@@ -10,17 +10,19 @@ use corelane_core::protocol::messages::metadata_response::{
 };
 use corelane_core::protocol::messages::{MetadataRequest, MetadataResponse};
 use corelane_core::protocol::{ErrorCode, Request as _, Weigh};
+use corelane_core::remote::METADATA_TOPIC;
 use corelane_core::security::acl::{Operation, ResourceType};
 
 use super::HandlerResult;
 use super::metadata_fields::{Broker, PartitionFields, brokers};
 use crate::catalog::{Catalog, Topic};
 use crate::quota::changes;
+use crate::remote_metadata::creatable;
 use crate::request::Request;
 use crate::request::wide::LIGHT_LOOKUPS_MAX;
 use crate::security::Access;
 use crate::services::Services;
-use crate::shard::calls::AutoCreateTopics;
+use crate::shard::calls::{AutoCreateTopics, CreateOwnTopics};
 use crate::shard::listener_view::ListenerView;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
@@ -207,6 +209,13 @@ async fn create_missing<S: ShardSys>(
         } else {
             uncreatable.insert(name.to_string());
         }
+    }
+    // The brokers' defaults do not suit this topic. A broker without tiered storage leaves it to the others.
+    if missing.remove(METADATA_TOPIC)
+        && let Some(topic) = creatable(&services.shard.settings.config, &catalog)
+        && let Err(error) = services.shard.call(services.shard.sys.control(), CreateOwnTopics(vec![topic])).await
+    {
+        tracing::warn!(%error, "topics could not be created");
     }
     if !missing.is_empty() {
         match services.shard.call(services.shard.sys.control(), AutoCreateTopics(missing.into_iter().collect())).await {

@@ -16,6 +16,7 @@ use corelane_core::protocol::messages::{FetchRequest, ListOffsetsRequest, Produc
 use corelane_core::record::{AppendRules, ProducedRecords, validate_produce};
 use corelane_core::remote::METADATA_TOPIC;
 use corelane_core::remote::replay::Position;
+use corelane_core::replication::FollowerFetch;
 
 use super::{Outcome, RemoteMetadata, in_partition};
 use crate::inter_node::peer_queue::Replicas;
@@ -57,6 +58,8 @@ pub(super) struct Leader {
     /// The number of partitions of the topic.
     pub(super) partitions: usize,
     pub(super) epoch: LeaderEpoch,
+    /// Fewer replicas than `min.insync.replicas` are in sync.
+    pub(super) lacks_replicas: bool,
     node: NodeId,
     /// Set if this node leads.
     owner: Option<ShardId>,
@@ -75,6 +78,14 @@ pub(super) enum Fault {
 pub(super) enum Bound {
     Latest = -1,
     Earliest = -2,
+}
+
+/// How far a fetch reads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reach {
+    HighWatermark,
+    /// Only if this node leads. Another shows a client nothing beyond its high watermark.
+    LogEnd,
 }
 
 pub(super) enum Fetched {
@@ -143,6 +154,7 @@ impl<S: ShardSys> RemoteMetadata<S> {
                 partition,
                 partitions: topic.image.partition_count(),
                 epoch: state.leader_epoch,
+                lacks_replicas: in_sync.len() < catalog.min_insync_replicas(topic.image.id),
                 node,
                 owner: (node == self.shard.settings.config.node_id).then(|| catalog.owners.of(partition)),
                 in_sync,
@@ -181,8 +193,8 @@ impl<S: ShardSys> RemoteMetadata<S> {
         if offset < Offset(0) { Err(leader.no_result()) } else { Ok(offset) }
     }
 
-    /// Reads below the high watermark, without a wait.
-    pub(super) async fn fetch(&self, leader: &Leader, from: Position) -> Result<Fetched, Fault> {
+    /// Reads without a wait.
+    pub(super) async fn fetch(&self, leader: &Leader, from: Position, reach: Reach) -> Result<Fetched, Fault> {
         let wanted = Wanted {
             offset: from.offset,
             bytes_max: i32::try_from(REMOTE_METADATA_BATCH_BYTES).unwrap_or(i32::MAX),
@@ -191,7 +203,7 @@ impl<S: ShardSys> RemoteMetadata<S> {
             log_start: Offset(-1),
         };
         let (error, fetched) = match leader.owner {
-            Some(owner) => self.fetch_from_shard(leader, owner, wanted).await?,
+            Some(owner) => self.fetch_from_shard(leader, owner, wanted, reach).await?,
             None => self.fetch_from_broker(leader, wanted).await?,
         };
         if error == ErrorCode::OFFSET_OUT_OF_RANGE {
@@ -205,13 +217,22 @@ impl<S: ShardSys> RemoteMetadata<S> {
         leader: &Leader,
         owner: ShardId,
         wanted: Wanted,
+        reach: Reach,
     ) -> Result<(ErrorCode, Fetched), Fault> {
+        // This call does not pass the replication, so it counts as no follower's progress.
+        let as_replica = FollowerFetch {
+            replica: leader.node,
+            broker_epoch: None,
+            offset: wanted.offset,
+            log_start: wanted.log_start,
+            has_room: true,
+        };
         let item = ReadItem {
             partition: leader.partition,
             wanted,
             committed_only: false,
             from_any_replica: false,
-            follower: None,
+            follower: (reach == Reach::LogEnd).then_some(as_replica),
             is_held_back: false,
         };
         let found = self.shard.call(owner, Read(Box::new(item))).await;

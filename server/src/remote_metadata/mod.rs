@@ -4,6 +4,7 @@
 //! deleted because of these histories, so each is either complete or refused. The design is in
 //! docs/internals/remote-metadata.md.
 
+mod ahead;
 mod failures;
 mod leader;
 mod reading;
@@ -16,15 +17,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use corelane_core::base::{PartitionIndex, Timestamp};
-use corelane_core::limits::{
-    REMOTE_METADATA_BATCH_BYTES, REMOTE_METADATA_FAILURE_MS, REMOTE_SAMPLE_SEGMENTS_MAX, REMOTE_SEGMENTS_MAX,
-};
+use corelane_core::base::PartitionIndex;
+use corelane_core::limits::{REMOTE_METADATA_FAILURE_MS, REMOTE_SAMPLE_SEGMENTS_MAX, REMOTE_SEGMENTS_MAX};
 use corelane_core::metadata::MetadataDelta;
-use corelane_core::record::{BatchBuilder, BatchOptions};
 use corelane_core::remote::METADATA_TOPIC;
-use corelane_core::remote::records::{RemoteRecord, metadata_partition};
+use corelane_core::remote::records::{RemoteRecord, metadata_partition, take_batch};
 use corelane_core::remote::replay::have_taken_effect;
 use corelane_core::remote::segment::{SegmentChange, SegmentState};
 use corelane_core::remote::sweep::Evidence;
@@ -34,6 +31,7 @@ use self::leader::Connections;
 use self::reading::Replay;
 use self::runs::{Job, Runs};
 use self::topic::Shape;
+pub(crate) use self::topic::creatable;
 use crate::catalog::Catalog;
 use crate::shard::{Shard, ShardCatalog, ShardSys};
 use crate::storage::PartitionKey;
@@ -99,6 +97,10 @@ impl<S: ShardSys> RemoteMetadata<S> {
     /// The remote segments of a partition.
     pub(crate) async fn history(self: &Rc<Self>, partition: PartitionKey, freshness: Freshness) -> HistoryResult {
         let index = metadata_partition(partition, self.topic().await?.partitions);
+        if freshness == Freshness::Uncommitted {
+            let history = self.with_replay(index, |replay| Some(replay.uncommitted.as_ref()?.histories.of(partition)));
+            return history.ok_or_else(|| in_partition(index, "no uncommitted records were read"));
+        }
         self.catch_up(index, freshness).await?;
         Ok(self.with_replay(index, |replay| replay.histories.of(partition)))
     }
@@ -159,7 +161,8 @@ impl<S: ShardSys> RemoteMetadata<S> {
             )));
         }
         while !records.is_empty() {
-            let batch = take_batch(&mut records, self.shard.sys.wall())?;
+            let batch =
+                take_batch(&mut records, self.shard.sys.wall()).map_err(|error| MetadataUnavailable(error.0))?;
             // A replay drops a record that a retry has repeated.
             self.with_retries(index, &|leader| Box::pin(self.produce(leader, batch.clone()))).await?;
         }
@@ -170,20 +173,6 @@ impl<S: ShardSys> RemoteMetadata<S> {
     fn catalog(&self) -> ShardCatalog {
         self.shard.newest_catalog()
     }
-}
-
-/// Builds a batch of the first records, and removes them.
-fn take_batch(records: &mut &[RemoteRecord], now: Timestamp) -> Outcome<Bytes> {
-    let mut batch = BatchBuilder::new(BatchOptions::default());
-    while batch.size_bytes() < REMOTE_METADATA_BATCH_BYTES
-        && let Some(record) = records.split_off_first()
-    {
-        let value = record.encode();
-        // One unreadable record would stop every replay of its partition, also Kafka's.
-        RemoteRecord::decode(&value).map_err(|error| MetadataUnavailable(format!("a record is invalid: {error}")))?;
-        batch.append(now, None, Some(&value), &[]);
-    }
-    batch.build().map(|batch| batch.bytes().clone()).map_err(|error| MetadataUnavailable(error.to_string()))
 }
 
 fn in_partition(index: PartitionIndex, cause: &str) -> MetadataUnavailable {

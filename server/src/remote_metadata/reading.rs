@@ -6,12 +6,13 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use corelane_core::base::{LeaderEpoch, Monotonic, PartitionIndex};
+use corelane_core::base::{LeaderEpoch, Monotonic, Offset, PartitionIndex};
 use corelane_core::limits::REMOTE_SEGMENTS_READ_MAX;
 use corelane_core::remote::METADATA_TOPIC;
-use corelane_core::remote::replay::{Histories, Loss, Position, SKIP_LOST_SETTING, Source};
+use corelane_core::remote::replay::{Decoded, Histories, Loss, Position, SKIP_LOST_SETTING, Source};
 
-use super::leader::{Bound, Fault, Fetched, Leader};
+use super::ahead::Uncommitted;
+use super::leader::{Bound, Fault, Fetched, Leader, Reach};
 use super::runs::Job;
 use super::topic::RESTART_ADVICE;
 use super::{Outcome, RemoteMetadata, in_partition};
@@ -30,6 +31,11 @@ pub(super) struct Replay {
     /// The topic no longer has some records that were applied.
     is_truncated: bool,
     has_logged_loss: bool,
+    /// A rebuild has made up for the losses before this offset.
+    repaired_to: Offset,
+    /// The leader epoch and the end of the log in which a repair was last sought.
+    searched: Option<(LeaderEpoch, Offset)>,
+    pub(super) uncommitted: Option<Uncommitted>,
 }
 
 impl<S: ShardSys> RemoteMetadata<S> {
@@ -70,16 +76,27 @@ impl<S: ShardSys> RemoteMetadata<S> {
 
     async fn read_from(&self, leader: Leader) -> Result<(), Fault> {
         let index = leader.partition.index;
-        let end = self.list_offset(&leader, Bound::Latest).await?;
+        let end = self.list_offset(&leader, Bound::Latest).await;
+        if end.is_err() && leader.lacks_replicas {
+            self.read_uncommitted(&leader).await?;
+        }
+        let end = end?;
+        self.with_replay(index, |replay| replay.uncommitted = None);
         let is_idle = |replay: &mut Replay| replay.position.offset == end && replay.verified_in == Some(leader.epoch);
         if self.with_replay(index, is_idle) {
             return Ok(());
         }
         loop {
             let from = self.with_replay(index, |replay| replay.position);
-            let next = match self.fetch(&leader, from).await? {
-                Fetched::Batches(batches) => Some(self.apply(&leader, batches, from).await?),
-                Fetched::OutOfRange => self.skip_to_log_start(&leader, from).await?,
+            let next = match self.fetch(&leader, from, Reach::HighWatermark).await? {
+                Fetched::Batches(batches) => match self.apply(&leader, batches, from).await? {
+                    (next, None) => Some(next),
+                    (next, Some(loss)) => {
+                        self.pass(&leader, &loss, next.offset, end).await?;
+                        continue;
+                    }
+                },
+                Fetched::OutOfRange => self.skip_to_log_start(&leader, from, end).await?,
                 Fetched::Diverged => None,
             };
             let Some(next) = next else {
@@ -99,53 +116,83 @@ impl<S: ShardSys> RemoteMetadata<S> {
         }
     }
 
-    /// Returns the new position.
-    async fn apply(&self, leader: &Leader, batches: Bytes, from: Position) -> Result<Position, Fault> {
+    pub(super) async fn decode(&self, leader: &Leader, batches: Bytes, from: Position, skips_below: Offset) -> Decoded {
+        let source = Source { index: leader.partition.index, partitions: leader.partitions, skips_below };
+        self.shard.sys.spawn_blocking(move || source.decode(batches, from)).await
+    }
+
+    /// Returns the new position, and the loss that stops the replay there.
+    async fn apply(&self, leader: &Leader, batches: Bytes, from: Position) -> Result<(Position, Option<Loss>), Fault> {
         let sys = &self.shard.sys;
         let index = leader.partition.index;
         if batches.is_empty() {
-            return Ok(from);
+            return Ok((from, None));
         }
         if self.segments() > REMOTE_SEGMENTS_READ_MAX {
             let cause = format!("the topic lists over {REMOTE_SEGMENTS_READ_MAX} segments, more than a broker holds");
             return Err(Fault::Lasting(cause));
         }
-        let source = Source { index, partitions: leader.partitions, skips_lost: self.skips_lost() };
-        let decoded = sys.spawn_blocking(move || source.decode(batches, from)).await;
+        let decoded = self.decode(leader, batches, from, self.skips_below(index)).await;
         for record in decoded.records {
             self.with_replay(index, |replay| replay.histories.apply(record));
             sys.pace_small_step().await;
         }
         self.with_replay(index, |replay| replay.position = decoded.next);
-        decoded.loss.map_or(Ok(()), |loss| self.accept(index, &loss))?;
-        Ok(decoded.next)
+        if let Some(loss) = &decoded.skipped {
+            self.log_skipped(index, loss);
+        }
+        Ok((decoded.next, decoded.loss))
     }
 
     /// Returns the new position, or `None` if `from` is beyond the log's end.
-    async fn skip_to_log_start(&self, leader: &Leader, from: Position) -> Result<Option<Position>, Fault> {
+    async fn skip_to_log_start(&self, leader: &Leader, from: Position, end: Offset) -> Result<Option<Position>, Fault> {
+        let index = leader.partition.index;
         let start = self.list_offset(leader, Bound::Earliest).await?;
         if start <= from.offset {
             return Ok(None);
         }
-        self.accept(leader.partition.index, &Loss::Removed(from.offset))?;
-        self.with_replay(leader.partition.index, |replay| replay.position = Position::at(start));
-        Ok(Some(Position::at(start)))
+        let loss = Loss::Removed(from.offset);
+        self.pass(leader, &loss, start.plus(-1), end).await?;
+        self.log_skipped(index, &loss);
+        self.with_replay(index, |replay| replay.position = from.skipped_to(start));
+        Ok(Some(from.skipped_to(start)))
     }
 
-    /// Fails unless the operator has accepted losses.
-    fn accept(&self, index: PartitionIndex, loss: &Loss) -> Result<(), Fault> {
-        if !self.skips_lost() {
-            self.with_replay(index, |replay| replay.complete_at = None);
-            return Err(Fault::Lasting(format!(
-                "{loss}. Remote segments may be missing from it; to go on without them, start the broker with \
-                 {SKIP_LOST_SETTING}=true"
-            )));
+    /// Fails unless the replay may skip a loss at `offset`, in a log that ends at `end`.
+    async fn pass(&self, leader: &Leader, loss: &Loss, offset: Offset, end: Offset) -> Result<(), Fault> {
+        let index = leader.partition.index;
+        if offset < self.skips_below(index) {
+            return Ok(());
         }
-        if !self.with_replay(index, |replay| std::mem::replace(&mut replay.has_logged_loss, true)) {
+        let (from, searched) = self.with_replay(index, |replay| {
+            replay.complete_at = None;
+            (replay.position, replay.searched)
+        });
+        if searched != Some((leader.epoch, end)) {
+            let repaired_to = self.find_repair(leader, from).await?;
+            self.with_replay(index, |replay| {
+                replay.repaired_to = repaired_to;
+                replay.searched = Some((leader.epoch, end));
+            });
+        }
+        if offset < self.skips_below(index) {
+            return Ok(());
+        }
+        Err(Fault::Lasting(format!(
+            "{loss}. Remote segments may be missing from it; list them again with `corelane tiered rebuild`. To go on \
+             without them, start the broker with {SKIP_LOST_SETTING}=true"
+        )))
+    }
+
+    fn log_skipped(&self, index: PartitionIndex, loss: &Loss) {
+        if self.skips_lost() && !self.with_replay(index, |it| std::mem::replace(&mut it.has_logged_loss, true)) {
             let partition = format!("{METADATA_TOPIC}-{index}");
             tracing::warn!(%partition, %loss, "lost records are skipped, because {SKIP_LOST_SETTING} is true");
         }
-        Ok(())
+    }
+
+    fn skips_below(&self, index: PartitionIndex) -> Offset {
+        if self.skips_lost() { Offset(i64::MAX) } else { self.with_replay(index, |replay| replay.repaired_to) }
     }
 
     fn skips_lost(&self) -> bool {

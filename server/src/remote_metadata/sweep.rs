@@ -87,7 +87,7 @@ impl<S: ShardSys> RemoteMetadata<S> {
             }
             match self.sweep_partition(tier, &orphan).await {
                 Ok(()) => self.shard.sys.pace().await,
-                Err(error @ SweepError::Store(_)) => return Err(error),
+                Err(error @ SweepError::Store(_)) => failure = Some(error),
                 Err(error) => {
                     unwritable.insert(orphan.listed_in);
                     failure = Some(error);
@@ -149,6 +149,7 @@ impl<S: ShardSys> RemoteMetadata<S> {
             steps.extend(verdict.step(segment, now).map(|step| (step, Arc::clone(segment))));
             sys.pace_small_step().await;
         }
+        let mut failure = None;
         for steps in steps.chunks(REMOTE_SWEEP_SEGMENTS_MAX) {
             let finished = history.segments().rfind(|segment| segment.state == SegmentState::CopyFinished);
             self.check_marker(tier, finished.map(|it| tier.keys(&orphan.topic, orphan.partition, it))).await?;
@@ -156,9 +157,16 @@ impl<S: ShardSys> RemoteMetadata<S> {
                 return Ok(());
             }
             self.record(orphan, steps, SegmentState::DeletionStarted).await?;
-            delete_objects(tier, orphan, steps).await?;
+            let (deleted, error) = delete_objects(tier, orphan, steps).await;
+            failure = error.or(failure);
+            if deleted.is_empty() {
+                break;
+            }
             self.check_marker(tier, None).await?;
-            self.record(orphan, steps, SegmentState::DeletionFinished).await?;
+            self.record(orphan, &deleted, SegmentState::DeletionFinished).await?;
+        }
+        if let Some(error) = failure {
+            return Err(error.into());
         }
         let segments = steps.iter().filter(|(step, _)| *step == Step::Delete).count();
         if segments > 0 {
@@ -203,17 +211,22 @@ impl<S: ShardSys> RemoteMetadata<S> {
     }
 }
 
-async fn delete_objects<S: ShardSys>(tier: &RemoteTier<S>, orphan: &Orphan, steps: &Steps) -> Result<(), StoreError> {
+/// Returns the steps whose objects are gone, and the error of another one.
+async fn delete_objects<S: ShardSys>(
+    tier: &RemoteTier<S>,
+    orphan: &Orphan,
+    steps: &Steps,
+) -> (Vec<(Step, Arc<RemoteSegment>)>, Option<StoreError>) {
+    let deleted = &RefCell::new(Vec::new());
     let failure = &RefCell::new(None);
-    let objects = steps.iter().map(|(_, segment)| tier.keys(&orphan.topic, orphan.partition, segment));
-    // The manifest goes first, so that no reader finds one without its records.
-    let calls: Vec<_> = objects.map(|keys| vec![keys.manifest, keys.indexes, keys.log]).collect();
-    let delete = move |keys: Vec<String>| async move {
-        let has_failed = failure.borrow().is_some();
-        if !has_failed && let Err(error) = tier.call(StoreCall::Delete { keys }).await {
-            failure.replace(Some(error));
+    let delete = move |(step, segment): (Step, Arc<RemoteSegment>)| async move {
+        let keys = tier.keys(&orphan.topic, orphan.partition, &segment);
+        // The manifest goes first, so that no reader finds one without its records.
+        match tier.call(StoreCall::Delete { keys: vec![keys.manifest, keys.indexes, keys.log] }).await {
+            Ok(_) => deleted.borrow_mut().push((step, segment)),
+            Err(error) => *failure.borrow_mut() = Some(error),
         }
     };
-    for_each_at_most(REMOTE_SWEEP_CALLS_MAX, calls, delete).await;
-    failure.take().map_or(Ok(()), Err)
+    for_each_at_most(REMOTE_SWEEP_CALLS_MAX, steps.to_vec(), delete).await;
+    (deleted.take(), failure.take())
 }

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use corelane_core::base::{PartitionIndex, TopicId};
+use corelane_core::config::BrokerConfig;
 use corelane_core::limits::REMOTE_METADATA_RETRY_MS;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -17,8 +18,8 @@ use crate::shard::calls::CreateOwnTopics;
 use crate::storage::remote::MetadataUnavailable;
 
 /// The remedy for a loss that only a running broker can notice.
-pub(super) const RESTART_ADVICE: &str = "remote segments may be missing from it. Restart this broker to accept that, \
-                                         and list the gaps with `corelane tiered verify`";
+pub(super) const RESTART_ADVICE: &str = "remote segments may be missing from it. Restart this broker, and list them \
+                                         again with `corelane tiered rebuild`";
 
 /// The facts that decide where the record of a segment is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +71,9 @@ impl<S: ShardSys> RemoteMetadata<S> {
         if self.known_topic(&self.catalog())?.is_some() {
             return Ok(());
         }
-        let Some(topic) = self.creatable() else { return failed("tiered storage is off on this broker") };
+        let Some(topic) = creatable(&shard.settings.config, &self.catalog()) else {
+            return failed("tiered storage is off on this broker");
+        };
         let refusal = match shard.call(shard.sys.control(), CreateOwnTopics(vec![topic])).await {
             Ok(answers) => answers.into_iter().find_map(|(_, outcome)| outcome.err()),
             Err(error) => return failed(&error.to_string()),
@@ -95,33 +98,31 @@ impl<S: ShardSys> RemoteMetadata<S> {
         }
         Ok(())
     }
+}
 
-    fn creatable(&self) -> Option<CreatableTopic> {
-        let config = &self.shard.settings.config;
-        let wanted = config.remote.as_ref()?.metadata_topic;
-        let brokers = self.catalog().image.staying_brokers();
-        let (replication_factor, min_isr) = match config.takes_members() {
-            true => (config.capped_replication_factor(wanted.replication_factor, brokers), wanted.min_isr),
-            false => (1, 1),
-        };
-        let configs = [
-            ("cleanup.policy", "delete".to_owned()),
-            ("min.insync.replicas", min_isr.to_string()),
-            ("remote.storage.enable", "false".to_owned()),
-            ("retention.ms", wanted.retention_ms.to_string()),
-            // Kafka leaves these three to the brokers' defaults, with which the topic can lose records.
-            ("flush.messages", "1".to_owned()),
-            ("retention.bytes", "-1".to_owned()),
-            ("unclean.leader.election.enable", "false".to_owned()),
-        ];
-        Some(CreatableTopic {
-            name: METADATA_TOPIC.into(),
-            num_partitions: wanted.partitions,
-            replication_factor,
-            assignments: Vec::new(),
-            configs: configs
-                .map(|(name, it)| CreatableTopicConfig { name: name.into(), value: Some(it.into()) })
-                .into(),
-        })
-    }
+/// The topic as this broker creates it. `None` if tiered storage is off here.
+pub(crate) fn creatable(config: &BrokerConfig, catalog: &Catalog) -> Option<CreatableTopic> {
+    let wanted = config.remote.as_ref()?.metadata_topic;
+    let brokers = catalog.image.staying_brokers();
+    let (replication_factor, min_isr) = match config.takes_members() {
+        true => (config.capped_replication_factor(wanted.replication_factor, brokers), wanted.min_isr),
+        false => (1, 1),
+    };
+    let configs = [
+        ("cleanup.policy", "delete".to_owned()),
+        ("min.insync.replicas", min_isr.to_string()),
+        ("remote.storage.enable", "false".to_owned()),
+        ("retention.ms", wanted.retention_ms.to_string()),
+        // Kafka leaves these three to the brokers' defaults, with which the topic can lose records.
+        ("flush.messages", "1".to_owned()),
+        ("retention.bytes", "-1".to_owned()),
+        ("unclean.leader.election.enable", "false".to_owned()),
+    ];
+    Some(CreatableTopic {
+        name: METADATA_TOPIC.into(),
+        num_partitions: wanted.partitions,
+        replication_factor,
+        assignments: Vec::new(),
+        configs: configs.map(|(name, it)| CreatableTopicConfig { name: name.into(), value: Some(it.into()) }).into(),
+    })
 }

@@ -1,6 +1,7 @@
 //! The state of tiered storage on one shard, for the health report. It makes no call to the store.
 
 use corelane_control::health::{Outage, Remote};
+use corelane_core::config::TopicConfig;
 use corelane_core::limits::REMOTE_COPY_WARNING_MS;
 use corelane_core::remote::METADATA_TOPIC;
 
@@ -60,10 +61,10 @@ pub(crate) fn first_failure<S: ShardSys>(shard: &Shard<S>) -> Option<String> {
     }
 }
 
-/// Kafka creates the topic without `retention.bytes`, so a broker's default can apply.
+/// This broker ignores these settings, but Kafka and older releases do not. Kafka creates the topic without
+/// `retention.bytes`, so a broker's default can apply.
 fn is_metadata_expiring(catalog: &Catalog) -> bool {
     let Some(topic) = catalog.topic_by_name(METADATA_TOPIC) else { return false };
-    let retention = topic.settings.log.retention;
-    let is_finite = retention.deletes && (retention.bytes_max.is_some() || retention.age_max_ms.is_some());
-    is_finite || topic.settings.log.compaction.is_some()
+    let config = TopicConfig::resolve(&catalog.broker, &topic.settings.overrides);
+    config.cleanup_compact || (config.cleanup_delete && (config.retention_bytes >= 0 || config.retention_ms >= 0))
 }

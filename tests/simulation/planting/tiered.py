@@ -149,7 +149,7 @@ MISTAKES = {
     ),
     "22": Mistake(
         "the metadata topic gets a record that only our brokers can skip",
-        [before("server/src/remote_metadata/mod.rs", "batch.append(now, None, Some(&value), &[]);",
+        [before("core/src/remote/records.rs", "batch.append(now, None, Some(&value), &[]);",
                 "batch.append(now, None, Some(&[&[1, 3][..], &value[2..]].concat()), &[]);")],
         LIFE,
     ),

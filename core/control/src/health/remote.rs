@@ -183,7 +183,7 @@ fn add_metadata(nodes: &BTreeMap<NodeId, &Broker>, found: &mut Vec<Finding>) {
             Kind::RemoteMetadataUnavailable,
             &ids,
             "The list of remote segments has compaction or a finite retention",
-            &format!("Once {METADATA_TOPIC} drops the record of a segment, no broker finds that segment any more."),
+            &format!("Kafka and older releases apply that to {METADATA_TOPIC}, and then miss remote segments."),
             "This keeps all its records:",
             &format!(
                 "configs alter --topic {METADATA_TOPIC} --add-config \

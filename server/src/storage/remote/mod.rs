@@ -41,6 +41,9 @@ pub enum Freshness {
     WithinMs(u64),
     /// It has every record that was acknowledged before the call.
     Current,
+    /// It may lack records, and have some that get truncated, so it only serves consumers. There is one only while the
+    /// metadata topic has too few replicas in sync to be read in another way.
+    Uncommitted,
 }
 
 /// The reason why the metadata topic cannot be read or written now.
@@ -183,9 +186,14 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Loads the remote segments from the metadata topic.
     pub(crate) async fn load_remote_history(&self, freshness: Freshness) -> HistoryResult {
+        Ok(self.note_remote_history(self.ask_for_history(freshness).await?))
+    }
+
+    /// The same, but the log does not keep them.
+    async fn ask_for_history(&self, freshness: Freshness) -> HistoryResult {
         let load = self.remote.as_ref().and_then(|remote| remote.tier.load_history.get());
         let load = load.ok_or_else(|| MetadataUnavailable("tiered storage is off on this broker".to_owned()))?;
-        Ok(self.note_remote_history(load(self.key, freshness).await?))
+        load(self.key, freshness).await
     }
 
     /// Keeps `history` unless a newer one has overtaken it. Returns the one that is kept.

@@ -81,13 +81,14 @@ impl<S: Sys> PartitionLog<S> {
     /// The segment that has the record at `offset`.
     pub(super) async fn remote_segment(self: &Rc<Self>, offset: Offset) -> Result<Readable, ReadFailure> {
         let find = |history: RemoteHistory| history.find(offset, self.machine.borrow().lineage());
-        let found = match self.remote_history().and_then(find) {
-            Some(found) => Some(found),
-            None => {
-                let history = self.load_remote_history(Freshness::Current).await;
-                find(history.map_err(|error| ReadFailure::passing(error.0))?)
-            }
-        };
+        let mut found = self.remote_history().and_then(find);
+        if found.is_none() {
+            found = self.ask_for_history(Freshness::Uncommitted).await.ok().and_then(find);
+        }
+        if found.is_none() {
+            let history = self.load_remote_history(Freshness::Current).await;
+            found = find(history.map_err(|error| ReadFailure::passing(error.0))?);
+        }
         let readable = found.ok_or_else(|| ReadFailure {
             message: format!("no remote segment has offset {offset}"),
             missing: Some((Part::Record, offset)),
