@@ -7,6 +7,9 @@
 //! A log that is [refused](crate::storage::recovery::refusal) is assigned to the directory that stands for lost ones
 //! (KIP-858). The controllers then take this one replica out of the in-sync replicas, and elect another. A
 //! [lost log](crate::services::lost_logs) goes there too, until it is opened.
+//!
+//! Plans must know every replica that cannot catch up. So those go there as well that are out of sync already, and are
+//! refused or on the last directory of this broker, whose failure no registration can show.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -61,15 +64,17 @@ pub(super) async fn report_losses<S: ShardSys>(shard: &Rc<Shard<S>>, cluster: &C
 
 /// Reports assignments until the node stops.
 pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S>>) {
-    let mut looked_at: Option<(Arc<MetadataImage>, usize)> = None;
+    let mut looked_at: Option<(Arc<MetadataImage>, (usize, bool))> = None;
     let mut has_lost_assignment = false;
     let start = Arc::clone(&shard.catalog().start);
     while !shard.stopping.get() {
         let published = cluster.quorum.published.next();
         // The catalog of this thread may have partitions whose logs no shard has opened yet.
         let image = cluster.quorum.published_image();
-        let changes = start.refused_logs.changes() + start.late_openings.load(Ordering::Acquire);
+        let are_all_broken = start.directories.are_all_broken();
+        let changes = (start.refused_logs.changes() + start.late_openings.load(Ordering::Acquire), are_all_broken);
         let has_faults = has_lost_assignment
+            || are_all_broken
             || start.refused_logs.changes() > 0
             || start.directories.0.iter().any(|it| it.is_stalled());
         // New partitions of a broker with one directory are assigned by the controllers themselves.
@@ -126,6 +131,7 @@ async fn survey<S: ShardSys>(shard: &Rc<Shard<S>>, cluster: &Cluster<S>) -> Surv
     let node = shard.settings.config.node_id;
     let online = catalog.start.directories.ids();
     let knows_losses = cluster.quorum.status().leader.is_some_and(|leader| takes_reports(&catalog.image, leader));
+    let are_all_broken = catalog.start.directories.are_all_broken();
     let has_unreported_loss = logs.iter().any(|log| log.availability == Availability::Lost);
     let mut survey = Survey { has_unreported_loss, ..Survey::default() };
     let found = logs.iter().filter_map(|log| {
@@ -134,12 +140,15 @@ async fn survey<S: ShardSys>(shard: &Rc<Shard<S>>, cluster: &Cluster<S>) -> Surv
         let assigned = partition.assigned_directory(node);
         let is_known = |id| [directory::UNASSIGNED, directory::MIGRATING].contains(&id) || online.contains(&id);
         let is_gone = !assigned.is_none_or(is_known);
+        let is_dispensable = partition.leader.is_some() && !partition.counts_on(node);
         let directory = match log.availability {
             Availability::Lost => directory::LOST,
             Availability::Refused if partition.isr.contains(&node) && has_successor(partition, node) => directory::LOST,
+            Availability::Refused if is_dispensable && !is_gone => directory::LOST,
             // The last replica that may lead must stay electable: its repaired log is the only one that has all
             // records.
             Availability::Refused => return None,
+            _ if is_dispensable && are_all_broken => directory::LOST,
             _ if is_gone && !knows_losses && awaits_successor(partition, node) => directory::LOST,
             Availability::Open | Availability::Failed | Availability::NoSpace => {
                 catalog.start.directories.0.get(log.directory)?.id

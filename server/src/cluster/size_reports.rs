@@ -6,6 +6,8 @@ use std::sync::PoisonError;
 use corelane_control::controller::mover::progress::Answer;
 use corelane_control::controller::mover::sizes::{Load, to_requests};
 use corelane_control::health::PlanProgress;
+use corelane_control::planner::arrivals;
+use corelane_core::compact::CompactCollect;
 use corelane_core::limits::{CONTROLLER_TIMEOUT_MS, OPERATION_PARTITIONS_PER_MS, SIZE_REPORT_PAUSE_MS};
 
 use super::controllers::ControllerChannel;
@@ -16,7 +18,7 @@ use crate::replication::throttling::is_copy;
 use crate::shard::calls::RemoteReadsFail;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
-use crate::storage::files::checkpoints::CheckpointOffsets;
+use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
 
 /// Sends reports until the node stops.
 pub(super) async fn send<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S>>) {
@@ -38,11 +40,17 @@ pub(super) async fn send<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S
             let logs = shard.checkpoint_offsets(shard.all_shards()).await;
             let is_paused = logs.iter().any(|log| is_paused_copy(&shard, log));
             let (disks, room) = load::disks(&shard, &logs).await;
-            let sizes =
-                logs.iter().filter_map(|log| Some(((image.topic_id(&log.topic)?, log.index), log.bytes))).collect();
+            let key = |log: &CheckpointOffsets| Some((image.topic_id(&log.topic)?, log.index));
+            let sizes = logs.iter().filter_map(|log| Some((key(log)?, log.bytes))).collect();
+            let refused =
+                logs.iter().filter(|log| log.availability == Availability::Refused).filter_map(key).collect_set();
+            let id_of = |index: usize| shard.catalog().start.directories.0[index].id;
+            let directories = arrivals::rooms(&disks).map(|(index, bytes)| (id_of(index), bytes)).collect();
             of_disks.advance(&shard, &image, disks, logs).await;
             let load = Load {
                 room: if is_paused { room.closed() } else { room },
+                directories,
+                refused,
                 traffic: load::traffic(&shard).await,
                 disk_work: of_disks.work,
                 lacks_disk_room: of_disks.lacks_room,

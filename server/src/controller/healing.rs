@@ -22,8 +22,9 @@ impl<S: ShardSys> Controller<S> {
             }
             let members = self.quorum.members();
             let sizes = self.sizes.borrow().whole.clone();
+            let before = healer.clone();
             let stepped = self.step(move |context| {
-                let mut next = healer;
+                let mut next = before.clone();
                 (next.step(context, &members, &sizes), next)
             });
             // The next step repeats one that has failed.

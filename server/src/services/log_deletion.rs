@@ -3,10 +3,15 @@
 //! The directory is renamed first, and its files are removed in the background. The rename waits for pending writes to
 //! the log. A publication of metadata waits only [a while](super::slow_logs) for that, and only if the topic is
 //! deleted. Until the rename, no other log of that name is opened.
+//!
+//! An offline replica that has moved away is kept as a stray. It could not be compared with its leader, so it may have
+//! the only copy of records that an unclean election has lost.
 
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
+
+use corelane_core::log::names::DirectoryStage;
 
 use super::Services;
 use super::log_opening::Opened;
@@ -14,9 +19,9 @@ use super::slow_logs::{class_for, in_paced_task, while_progressing};
 use crate::catalog::{Catalog, Topic};
 use crate::shard::ShardSys;
 use crate::shard::partitions::{OpenFailure, UnopenedLog};
-use crate::storage::files::directory::{remove_tree, retire_refused};
+use crate::storage::files::directory::{Fate, remove_tree, retire_refused};
 use crate::storage::recovery::unusable::is_unusable_log;
-use crate::storage::{PartitionKey, PartitionLog};
+use crate::storage::{PartitionKey, PartitionLog, State};
 use crate::sys::Class;
 
 const LOGGER: &str = "corelane_server::shard::log_deletion";
@@ -26,6 +31,7 @@ struct Deletion<S: ShardSys> {
     key: PartitionKey,
     name: String,
     files: Files<S>,
+    is_kept: bool,
 }
 
 enum Files<S: ShardSys> {
@@ -56,12 +62,12 @@ impl<S: ShardSys> Files<S> {
 impl<S: ShardSys> Services<S> {
     /// Deletes the logs of partitions that `before` still has. The caller holds the mutex of publications.
     pub(crate) async fn delete_logs(self: &Rc<Self>, before: &Catalog, keys: Vec<PartitionKey>) {
-        Rc::clone(self).delete_all(self.begin_deletions(before, keys).await).await;
+        Rc::clone(self).delete_all(self.begin_deletions(before, keys, false).await).await;
     }
 
-    /// As [`delete_logs`](Self::delete_logs), without a wait for the disk.
+    /// As [`delete_logs`](Self::delete_logs), for replicas that have moved away. It does not wait for the disk.
     pub(super) async fn delete_in_background(self: &Rc<Self>, before: &Catalog, keys: Vec<PartitionKey>) {
-        let gone = self.begin_deletions(before, keys).await;
+        let gone = self.begin_deletions(before, keys, true).await;
         if !gone.is_empty() {
             self.shard.sys.spawn_as(Class::Light, "deletions", Rc::clone(self).delete_all(gone));
         }
@@ -76,18 +82,18 @@ impl<S: ShardSys> Services<S> {
         while_progressing(&self.shard.sys, "deletions", gone, delete).await;
     }
 
-    async fn begin_deletions(&self, before: &Catalog, keys: Vec<PartitionKey>) -> Vec<Deletion<S>> {
+    async fn begin_deletions(&self, before: &Catalog, keys: Vec<PartitionKey>, have_moved: bool) -> Vec<Deletion<S>> {
         // Order: remove all logs before the publication goes on, so that none is checkpointed after its successor was
         // opened.
         let mut begun = Vec::with_capacity(keys.len());
         for key in keys {
             self.shard.sys.pace_small_step().await;
-            begun.extend(self.begin_deletion(before, key));
+            begun.extend(self.begin_deletion(before, key, have_moved));
         }
         begun
     }
 
-    fn begin_deletion(&self, before: &Catalog, key: PartitionKey) -> Option<Deletion<S>> {
+    fn begin_deletion(&self, before: &Catalog, key: PartitionKey, has_moved: bool) -> Option<Deletion<S>> {
         let (log, start) = (self.shard.partitions.remove(key), &before.start);
         if self.shard.partitions.end_opening(key) {
             // The task that opens the log calls `delete_late`.
@@ -98,7 +104,12 @@ impl<S: ShardSys> Services<S> {
         start.refused_logs.remove(&key);
         start.log_locations.remove(key);
         start.log_moves.cancel(key);
-        let (name, files) = match log? {
+        let log = log?;
+        let is_offline = match &log {
+            Ok(log) => log.state() == State::Fenced || log.is_refused() || start.directories.is_broken_under(log),
+            Err(unopened) => unopened.cause == OpenFailure::Content,
+        };
+        let (name, files) = match log {
             Ok(log) => {
                 self.give_up_roles(&log);
                 (log.name.clone(), self.close_files(log))
@@ -115,7 +126,7 @@ impl<S: ShardSys> Services<S> {
         };
         self.shard.partitions.deletions.begin(key);
         start.names_in_deletion.add(name.clone());
-        Some(Deletion { key, name, files })
+        Some(Deletion { key, name, files, is_kept: has_moved && is_offline })
     }
 
     /// Deletes a log that left the shard while it was being opened.
@@ -129,7 +140,8 @@ impl<S: ShardSys> Services<S> {
             Err(_) => Files::Unopened,
         };
         let name = topic.partition_name(key.index);
-        self.shard.sys.spawn_as(Class::Light, "deletions", Rc::clone(self).delete(Deletion { key, name, files }));
+        let deletion = Deletion { key, name, files, is_kept: false };
+        self.shard.sys.spawn_as(Class::Light, "deletions", Rc::clone(self).delete(deletion));
     }
 
     fn close_files(&self, log: Rc<PartitionLog<S>>) -> Files<S> {
@@ -138,7 +150,8 @@ impl<S: ShardSys> Services<S> {
         Files::Open(log)
     }
 
-    async fn delete(self: Rc<Self>, Deletion { key, name, files }: Deletion<S>) {
+    async fn delete(self: Rc<Self>, Deletion { key, name, files, is_kept }: Deletion<S>) {
+        let fate: Fate = if is_kept { DirectoryStage::Stray } else { DirectoryStage::Deleted };
         // Order: a change of role may still replace a file by its path.
         self.shard.partitions.role_changes.ended(&key).await;
         let mut renamed = Vec::new();
@@ -147,12 +160,12 @@ impl<S: ShardSys> Services<S> {
                 let index = self.shard.catalog().start.directories.index_of(&log);
                 let is_awaited =
                     || self.shard.catalog().topic_by_name(&log.topic).is_some_and(|it| it.image.id != key.topic);
-                let retired = log.retire(self.shard.partitions.error_for_absent(key));
+                let retired = log.retire(self.shard.partitions.error_for_absent(key), fate);
                 renamed.push(self.watch_folder(index, is_awaited, retired).await);
             }
             Files::Refused { roots, topic } => {
                 for root in roots {
-                    renamed.extend(retire_refused(&self.shard.sys, &root, &topic, key).await.transpose());
+                    renamed.extend(retire_refused(&self.shard.sys, &root, &topic, key, fate).await.transpose());
                 }
             }
             Files::Unopened => {}
@@ -160,7 +173,13 @@ impl<S: ShardSys> Services<S> {
         self.shard.catalog().start.names_in_deletion.remove(&name);
         self.shard.partitions.deletions.end(key);
         for renamed in renamed {
-            self.remove_files(name.clone(), renamed);
+            match renamed {
+                _ if !is_kept => self.remove_files(name.clone(), renamed),
+                Ok(folder) => tracing::warn!(target: LOGGER, folder = %folder.display(),
+                    "an offline replica has moved to another broker; its files are kept"),
+                Err(error) => tracing::warn!(target: LOGGER, partition = %name, %error,
+                    "an offline replica has moved to another broker; the next start puts its files aside"),
+            }
         }
     }
 

@@ -55,7 +55,7 @@ pub(crate) async fn request<S: ShardSys>(shard: &Rc<Shard<S>>, call: MoveLog) ->
         start.log_moves.update(id, &|it| it.rate = rate);
         return Ok(());
     }
-    check_ends(&log, directory)?;
+    check_ends(&log, &start.directories.0[start.directories.index_of(&log)], directory)?;
     let needed_bytes = size_of_log(&log).0 + start.log_moves.incoming_bytes(target) + MOVE_MARGIN_BYTES;
     if space.ok_or(MoveError::Offline)?.usable_bytes.saturating_sub(directory.floor_bytes()) < needed_bytes {
         return Err(MoveError::NoRoom);
@@ -81,10 +81,16 @@ fn warn_of_failure(partition: &str, target: &LogDirectory, error: &dyn std::fmt:
         "move to another data directory given up; the log stays where it is");
 }
 
-fn check_ends<S: ShardSys>(log: &PartitionLog<S>, target: &LogDirectory) -> Result<(), MoveError> {
+fn check_ends<S: ShardSys>(
+    log: &PartitionLog<S>,
+    source: &LogDirectory,
+    target: &LogDirectory,
+) -> Result<(), MoveError> {
     match log.state() {
         State::Closed => Err(MoveError::NotHere),
         State::Fenced => Err(MoveError::Offline),
+        // The source could not be retired, and its fsync would fence a log that still serves readers.
+        _ if source.has_failed_probe() => Err(MoveError::Offline),
         _ if target.is_cordoned() => Err(MoveError::Cordoned),
         _ if target.pauses_copies() => Err(MoveError::NoRoom),
         _ if target.is_failing() => Err(MoveError::Offline),
@@ -186,7 +192,7 @@ impl<S: ShardSys> Move<S> {
         if self.shard.stopping.get() {
             return Err(io::Error::other("the broker stops; ask for the move again after its start"));
         }
-        check_ends(&self.log, self.target()).map_err(io::Error::other)?;
+        check_ends(&self.log, self.source(), self.target()).map_err(io::Error::other)?;
         self.entry().ok_or_else(|| io::ErrorKind::Interrupted.into())
     }
 

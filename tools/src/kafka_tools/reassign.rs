@@ -414,13 +414,11 @@ impl Reassign {
             return Err(Failure::new(format!("--broker-list: none of these brokers is there; there are {there:?}")));
         }
         let mut survey = Survey::take(admin, Some(&names))?;
-        for node in &mut survey.nodes {
-            if !targets.contains(&node.id.0) {
-                node.role = Role::Leaving;
-            }
-            if self.disable_rack_aware {
-                node.rack = None;
-            }
+        for id in Vec::from_iter(survey.nodes.iter().map(|node| node.id).filter(|id| !targets.contains(&id.0))) {
+            survey.set_role(id, Role::Leaving);
+        }
+        if self.disable_rack_aware {
+            survey.nodes.iter_mut().for_each(|node| node.rack = None);
         }
         let planned = survey.targets(Goal::Balance).map_err(|failure| failure.during("--broker-list"))?;
         let proposed = survey.names.iter().zip(&survey.partitions).map(|(at, before)| {

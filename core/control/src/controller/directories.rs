@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use corelane_core::base::{PartitionIndex, TopicId, Uuid};
+use corelane_core::base::{NodeId, PartitionIndex, TopicId, Uuid};
 use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::limits::METADATA_CHANGE_RECORDS_MAX;
-use corelane_core::metadata::{BrokerRegistration, MetadataRecord, Partition, directory};
+use corelane_core::metadata::{BrokerRegistration, MetadataImage, MetadataRecord, Partition, directory};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
 use corelane_core::protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
@@ -25,6 +25,11 @@ pub(super) fn is_online(broker: &BrokerRegistration, id: Uuid) -> bool {
         directory::MIGRATING | directory::UNASSIGNED => true,
         _ => broker.log_dirs.is_empty() || broker.log_dirs.contains(&id),
     }
+}
+
+/// Whether a replica is in a directory that has failed, or its log is refused.
+pub(super) fn has_failed(image: &MetadataImage, partition: &Partition, id: NodeId) -> bool {
+    image.broker(id).zip(partition.assigned_directory(id)).is_some_and(|(broker, at)| !is_online(broker, at))
 }
 
 /// Handles the `offline_log_dirs` of a heartbeat.
@@ -130,7 +135,7 @@ fn assign(
         return ErrorCode::POLICY_VIOLATION;
     }
     let mut change = changes.begin(topic, index, &partition);
-    change.directory = Some((broker.broker_id, directory));
+    change.directories.push((broker.broker_id, directory));
     let is_replaced = is_log_replaced(broker, &partition, directory);
     let is_sole = partition.replicas.len() == 1;
     change.lost.extend((is_replaced && !is_sole).then_some(broker.broker_id));

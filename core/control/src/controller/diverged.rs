@@ -16,6 +16,7 @@ use corelane_core::metadata::healing::DIVERGED;
 use corelane_core::metadata::operations::{NodeState, record};
 use corelane_core::metadata::{MetadataImage, MetadataRecord, Partition};
 
+use super::directories::has_failed;
 use super::mover::partitions;
 use super::partition_change::is_unclean;
 
@@ -101,8 +102,9 @@ pub(super) fn upkeep(image: &MetadataImage, witnessed: &BTreeSet<NodeId>) -> Opt
     }
     let is_new = image.operations().get(DIVERGED).is_none();
     let is_in_doubt = |it: &Partition| {
-        let is_known =
-            |id| it.isr.contains(id) || it.adding_replicas.contains(id) || (is_new && witnessed.contains(id));
+        // A log on a failed disk has not followed that election, although its broker has run.
+        let has_followed = |id: &NodeId| is_new && witnessed.contains(id) && !has_failed(image, it, *id);
+        let is_known = |id| it.isr.contains(id) || it.adding_replicas.contains(id) || has_followed(id);
         it.replicas.len() > 1 && !it.replicas.iter().all(is_known)
     };
     let keys = match Diverged::of(image).0 {

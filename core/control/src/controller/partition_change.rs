@@ -45,8 +45,8 @@ pub(super) struct PartitionChange<'a> {
     pub(super) removing: Vec<NodeId>,
     pub(super) adding: Vec<NodeId>,
     pub(super) recovery_state: i8,
-    /// A new directory for one replica.
-    pub(super) directory: Option<(NodeId, Uuid)>,
+    /// The new directories of some replicas.
+    pub(super) directories: Vec<(NodeId, Uuid)>,
     pub(super) election: Election,
     pub(super) cause: Option<Cause>,
     /// The winner of a [comparison](super::best_copy) of the logs, or the [replica with room](super::floor).
@@ -68,7 +68,7 @@ impl<'a> PartitionChange<'a> {
             removing: before.removing_replicas.clone(),
             adding: before.adding_replicas.clone(),
             recovery_state: before.leader_recovery_state,
-            directory: None,
+            directories: Vec::new(),
             election: Election::Clean,
             cause: None,
             best_copy: None,
@@ -274,9 +274,9 @@ impl<'a> PartitionChange<'a> {
         self.before.directories.get(position).copied()
     }
 
-    /// A broker with several directories chooses one for a new replica, and tells the controller later.
+    /// A broker with several directories chooses one for a new replica, unless the plan has, and tells it later.
     fn target_directory(&self, image: &MetadataImage, id: NodeId) -> Uuid {
-        let assigned = self.directory.filter(|(replica, _)| *replica == id).map(|(_, directory)| directory);
+        let assigned = self.directories.iter().find(|(replica, _)| *replica == id).map(|(_, directory)| *directory);
         assigned.or_else(|| self.directory_before(id)).unwrap_or_else(|| {
             match image.broker(id).map(|broker| broker.log_dirs.as_slice()) {
                 Some([]) => directory::MIGRATING,

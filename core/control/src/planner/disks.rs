@@ -60,7 +60,7 @@ pub fn plan(disks: &[Disk], logs: &[Log]) -> DiskPlan {
 }
 
 /// One open directory stands for all on its file system, because a copy between them would gain nothing.
-fn representative(disks: &[Disk], index: usize) -> usize {
+pub(super) fn representative(disks: &[Disk], index: usize) -> usize {
     let Some(own) = disks.get(index).filter(|it| it.is_open() && it.file_system != 0) else { return index };
     let takes_logs = |disk: &Disk| !disk.is_cordoned && disk.room.is_some_and(|room| room.fits(1));
     disks.iter().position(|disk| disk.file_system == own.file_system && takes_logs(disk)).unwrap_or(index)

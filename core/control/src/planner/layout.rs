@@ -48,6 +48,8 @@ pub(super) struct Holder {
     pub(super) has_rack: bool,
     pub(super) role: Role,
     pub(super) is_running: bool,
+    /// It holds the offline replicas of the node with the same id.
+    pub(super) is_stand_in: bool,
     lacks_tiering: bool,
     room: Room,
     /// How much a replica or a byte counts here. Disks of half the size double it.
@@ -67,6 +69,7 @@ impl Holder {
             has_rack: node.rack.is_some(),
             role: node.role,
             is_running: node.is_running,
+            is_stand_in: false,
             lacks_tiering: node.lacks_tiering,
             room: node.room.unwrap_or(Room::of_one_disk(u64::MAX)),
             scale: UNIT,
@@ -75,6 +78,11 @@ impl Holder {
             bytes: 0,
             replicas: 0,
         }
+    }
+
+    fn stand_in(&self, goal: Goal) -> Self {
+        let role = if matches!(goal, Goal::Heal | Goal::Rebuild) { Role::Leaving } else { Role::Down };
+        Self { role, is_stand_in: true, bytes_before: 0, bytes: 0, replicas: 0, ..*self }
     }
 
     /// The bytes that would fill the largest disks to the same share.
@@ -127,9 +135,9 @@ fn index_of<K: Ord>(indices: &mut BTreeMap<K, usize>, key: K) -> usize {
 impl<'a> Layout<'a> {
     pub(super) fn new(listed: &[Node], given: &'a [Partition], goal: Goal) -> Self {
         let (mut node_indices, mut rack_indices) = (BTreeMap::new(), BTreeMap::new());
-        let mut nodes = Vec::new();
+        let mut nodes = Vec::<Holder>::new();
         for node in listed {
-            if index_of(&mut node_indices, node.id) == nodes.len() {
+            if index_of(&mut node_indices, (node.id, false)) == nodes.len() {
                 let rack = index_of(&mut rack_indices, node.rack.as_deref().ok_or(node.id));
                 nodes.push(Holder::new(node, rack));
             }
@@ -140,9 +148,14 @@ impl<'a> Layout<'a> {
         let mut replicas = Vec::new();
         for (partition, topic) in given.iter().zip(&topic_of) {
             replicas.push(Vec::from_iter(partition.replicas.iter().map(|&id| {
-                let node = index_of(&mut node_indices, id);
+                let mut node = index_of(&mut node_indices, (id, false));
                 if node == nodes.len() {
                     nodes.push(Holder::new(&Node::unknown(id), index_of(&mut rack_indices, Err(id))));
+                }
+                if partition.offline.contains(&id) && nodes[node].role != Role::Leaving {
+                    let stand_in = nodes[node].stand_in(goal);
+                    node = index_of(&mut node_indices, (id, true));
+                    nodes.extend((node == nodes.len()).then_some(stand_in));
                 }
                 nodes[node].bytes += partition.bytes;
                 nodes[node].bytes_before += partition.bytes;
@@ -235,7 +248,9 @@ impl<'a> Layout<'a> {
 
     /// Whether the node would take the partition if that were not tiered.
     pub(super) fn is_open(&self, partition: usize, node: usize) -> bool {
-        self.nodes[node].role == Role::Active && !self.replicas[partition].contains(&node)
+        self.nodes[node].role == Role::Active
+            && !self.replicas[partition].contains(&node)
+            && !self.given[partition].offline.contains(&self.nodes[node].id)
     }
 
     /// The space that the plan frees does not count, because the moves may end in any order.
@@ -357,7 +372,8 @@ impl<'a> Layout<'a> {
 
     pub(super) fn changes(&self) -> Vec<Change> {
         let mut bytes_before = BTreeMap::new();
-        bytes_before.extend(self.nodes.iter().map(|node| (node.id, times(node.bytes_before, node.scale, UNIT))));
+        let brokers = self.nodes.iter().filter(|node| !node.is_stand_in);
+        bytes_before.extend(brokers.map(|node| (node.id, times(node.bytes_before, node.scale, UNIT))));
         let mut changes = Vec::new();
         for (partition, (before, after)) in self.given.iter().zip(&self.replicas).enumerate() {
             let replicas = Vec::from_iter(after.iter().map(|node| self.nodes[*node].id));

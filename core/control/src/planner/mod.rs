@@ -9,6 +9,7 @@
 //! *trial* with stricter thresholds comes first, and a balance is planned only if the trial changes something. The
 //! distance between the thresholds keeps a second balance from moving anything.
 
+pub mod arrivals;
 pub mod disks;
 mod gauge;
 mod layout;
@@ -67,6 +68,9 @@ pub struct Partition {
     pub topic: usize,
     /// The preferred leader first. During a reassignment, its target.
     pub replicas: Vec<NodeId>,
+    /// Those of them that are offline, as on a failed disk. They neither lead nor weigh on their node, and only
+    /// [`Goal::Heal`], [`Goal::Rebuild`] or the removal of that node replaces them.
+    pub offline: Vec<NodeId>,
     pub bytes: u64,
     pub traffic: Traffic,
     /// It counts, but the plan does not change it.
@@ -78,8 +82,10 @@ pub struct Partition {
 pub enum Goal {
     /// Moves only the replicas of leaving nodes, and evens out the leaders.
     Drain,
-    /// Moves those replicas of leaving nodes that have a place to go, and changes nothing else.
+    /// Replaces those offline replicas that have a place to go, and changes nothing else.
     Heal,
+    /// Like `Heal`, but it gives up a rack or fills a disk where `Drain` would.
+    Rebuild,
     /// Applies all rules.
     Balance,
     /// Like `Drain`, and adds replicas until each partition has this many.
@@ -156,7 +162,7 @@ pub fn check_racks(nodes: &[Node]) -> Result<(), MissingRack> {
 /// A leaving node cannot be emptied, or a partition cannot grow.
 pub fn plan(nodes: &[Node], partitions: &[Partition], goal: Goal) -> Result<Vec<Change>, Refusal> {
     let mut layout = Layout::new(nodes, partitions, goal);
-    if goal == Goal::Heal {
+    if matches!(goal, Goal::Heal | Goal::Rebuild) {
         spread::heal(&mut layout);
         return Ok(layout.changes());
     }
@@ -179,7 +185,7 @@ fn apply_rules(mut layout: Layout<'_>, rounds: usize) -> Result<Vec<Change>, Ref
     for _ in 0..rounds {
         let steps_before = layout.steps;
         match layout.goal {
-            Goal::Drain | Goal::Heal => {}
+            Goal::Drain | Goal::Heal | Goal::Rebuild => {}
             Goal::Balance => {
                 spread::over_racks(&mut layout);
                 spread::relieve(&mut layout);

@@ -3,7 +3,7 @@
 use corelane_core::compact::CompactSort;
 
 use super::layout::Layout;
-use super::{Cause, Refusal, Role, sweep};
+use super::{Cause, Goal, Refusal, Role, sweep};
 
 pub(super) fn drain(layout: &mut Layout<'_>) -> Result<(), Refusal> {
     for partition in layout.largest_first.clone() {
@@ -23,13 +23,19 @@ pub(super) fn drain(layout: &mut Layout<'_>) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Nobody watches these copies, so they leave as much space free as a balance does.
+/// Nobody watches the copies of self-healing, so they leave as much space free as a balance does.
 pub(super) fn heal(layout: &mut Layout<'_>) {
     for partition in layout.largest_first.clone() {
-        let from = layout.replicas[partition].iter().copied().find(|node| layout.nodes[*node].role == Role::Leaving);
-        let Some(from) = from else { continue };
-        if let Some(to) = least_crowded(layout, partition, from, &|to| layout.is_safe(partition, from, to)) {
-            layout.shift(partition, from, to);
+        for position in 0..layout.replicas[partition].len() {
+            let from = layout.replicas[partition][position];
+            let to = match layout.goal {
+                _ if layout.nodes[from].role != Role::Leaving => None,
+                Goal::Rebuild => target(layout, partition).ok(),
+                _ => least_crowded(layout, partition, from, &|to| layout.is_safe(partition, from, to)),
+            };
+            if let Some(to) = to {
+                layout.shift(partition, from, to);
+            }
         }
     }
 }
@@ -79,7 +85,8 @@ fn awaited_rack(layout: &Layout<'_>, before: &[usize], after: &[usize]) -> Optio
     }
     let lost = before.iter().filter(|node| !covers(after, **node)).map(|node| &layout.nodes[*node]);
     lost.filter(|source| source.is_running).find_map(|source| {
-        let absent = layout.nodes.iter().find(|node| node.role == Role::Down && node.rack == source.rack)?;
+        let mut brokers = layout.nodes.iter().filter(|node| !node.is_stand_in);
+        let absent = brokers.find(|node| node.role == Role::Down && node.rack == source.rack)?;
         Some(Cause::RackIsAway { source: source.id, absent: absent.id })
     })
 }

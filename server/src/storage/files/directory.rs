@@ -81,11 +81,20 @@ pub(in crate::storage) fn unique<S: Sys>(sys: &S) -> String {
     format!("{:016x}{:016x}", sys.random(), sys.random())
 }
 
-/// Gives the directory of a partition in `root` a name that marks it for removal, and returns its new path.
-async fn rename_as_deleted<S: Sys>(sys: &S, root: &Path, topic: &str, index: PartitionIndex) -> io::Result<PathBuf> {
+/// The stage of a directory that has lost its partition, from a unique id. A start removes only a deleted one.
+pub(crate) type Fate = fn(String) -> DirectoryStage;
+
+/// Gives the directory of a partition in `root` the name of its fate, and returns its new path.
+async fn rename_as<S: Sys>(
+    sys: &S,
+    root: &Path,
+    topic: &str,
+    index: PartitionIndex,
+    fate: Fate,
+) -> io::Result<PathBuf> {
     let live = PartitionDirectory::live(topic, index);
     let from = root.join(live.name());
-    let to = root.join(PartitionDirectory { stage: DirectoryStage::Deleted(unique(sys)), ..live }.name());
+    let to = root.join(PartitionDirectory { stage: fate(unique(sys)), ..live }.name());
     // The longer name may need another block in the data directory.
     Reserve::beside(sys, &from, Priority::MetadataLog).write(|| sys.rename(from.clone(), to.clone())).await?;
     Ok(to)
@@ -98,12 +107,13 @@ pub(crate) async fn retire_refused<S: Sys>(
     root: &Path,
     topic: &str,
     key: PartitionKey,
+    fate: Fate,
 ) -> io::Result<Option<PathBuf>> {
     let directory = root.join(PartitionDirectory::live(topic, key.index).name());
     if is_of_other_topic(sys, &directory, key).await? {
         return Ok(None);
     }
-    match rename_as_deleted(sys, root, topic, key.index).await {
+    match rename_as(sys, root, topic, key.index, fate).await {
         Ok(deleted) => sys.sync_directory(root.to_owned()).await.map(|()| Some(deleted)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
@@ -121,7 +131,7 @@ pub(crate) async fn remove_topics<S: Sys>(sys: &S, root: &Path, removed: &BTreeS
         let metadata = sys.read_file(root.join(folder.name()).join(PARTITION_METADATA)).await?.unwrap_or_default();
         if PartitionMetadata::parse(&String::from_utf8_lossy(&metadata)).is_ok_and(|it| removed.contains(&it.topic_id))
         {
-            let deleted = rename_as_deleted(sys, root, &folder.topic, folder.partition).await?;
+            let deleted = rename_as(sys, root, &folder.topic, folder.partition, DirectoryStage::Deleted).await?;
             // Order: a folder that had its name and no topic id would pass for the log of the next such topic.
             sys.sync_directory(root.to_owned()).await?;
             remove_tree(sys, deleted).await?;
@@ -148,8 +158,8 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Closes the log of a deleted topic and renames its directory, so that a topic of the same name can be created at
-    /// once. Returns the directory to remove; after a crash, the next start removes it.
-    pub(crate) async fn retire(&self, for_appends: ErrorCode) -> io::Result<PathBuf> {
+    /// once. Returns the new path. After a crash, the next start removes a deleted directory.
+    pub(crate) async fn retire(&self, for_appends: ErrorCode, fate: Fate) -> io::Result<PathBuf> {
         self.close_as_deleted();
         self.queue.drained().await;
         let _guard = self.maintenance.lock().await;
@@ -158,7 +168,7 @@ impl<S: Sys> PartitionLog<S> {
         self.pending.refuse_all(&AppendError::new(for_appends, "the topic was deleted, or its replica has moved"));
         self.acknowledge();
         let root = self.files.directory().parent().map(Path::to_owned).unwrap_or_default();
-        let deleted = rename_as_deleted(&self.sys, &root, &self.topic, self.key.index).await?;
+        let deleted = rename_as(&self.sys, &root, &self.topic, self.key.index, fate).await?;
         self.files.retry_opening(|| self.sys.sync_directory(root.clone())).await?;
         Ok(deleted)
     }

@@ -14,7 +14,7 @@ use crate::task_sync::Mutex;
 
 const LOGGER: &str = "corelane_server::storage::leader_epoch_file";
 
-const FILE_NAME: &str = "leader-epoch-checkpoint";
+pub(in crate::storage) const FILE_NAME: &str = "leader-epoch-checkpoint";
 
 /// The file of one partition.
 pub(crate) struct LeaderEpochFile {

@@ -98,9 +98,12 @@ impl LogDirectory {
 
     /// Whether it fails for a cause that may keep it from serving readers too.
     pub(crate) fn is_broken(&self) -> bool {
-        self.shared.broken_logs.load(Ordering::Relaxed) > 0
-            || self.shared.has_failed_probe.load(Ordering::Relaxed)
-            || self.is_offline()
+        self.shared.broken_logs.load(Ordering::Relaxed) > 0 || self.has_failed_probe() || self.is_offline()
+    }
+
+    /// Whether the whole file system has failed or is read-only.
+    pub(crate) fn has_failed_probe(&self) -> bool {
+        self.shared.has_failed_probe.load(Ordering::Relaxed)
     }
 
     pub(crate) fn is_offline(&self) -> bool {
@@ -238,6 +241,10 @@ impl LogDirectories {
         }
     }
 
+    pub(crate) fn are_all_broken(&self) -> bool {
+        self.of_partitions().all(|(_, directory)| directory.is_broken())
+    }
+
     /// The directories that take no records, as far as their ids are known.
     pub(crate) fn failing(&self) -> impl Iterator<Item = &LogDirectory> {
         self.0.iter().filter(|directory| directory.is_failing() && directory.id != Uuid::ZERO)
@@ -253,7 +260,8 @@ impl LogDirectories {
     }
 
     /// Chooses the directory for a new log. Prefers those without a cordon that take records, then the `wanted` one,
-    /// then the emptiest, then the one in which this shard has the fewest logs.
+    /// then the emptiest, then the one in which this shard has the fewest logs. A plan
+    /// [names the wanted one](corelane_control::planner::arrivals) unless the replica fits on all.
     pub(crate) async fn choose<S: Sys>(&self, sys: &S, uses: &[DirectoryUse], wanted: Option<Uuid>) -> usize {
         let candidates: Vec<_> = self.of_partitions().collect();
         if let [(only, _)] = *candidates {
@@ -261,7 +269,7 @@ impl LogDirectories {
         }
         let free = all_of(candidates.iter().map(|(_, directory)| directory.free_percent(sys)).collect()).await;
         let mut ranked = Vec::from_iter(candidates.into_iter().zip(free).map(|((index, it), free)| {
-            let has_failed = it.shared.has_failed_probe.load(Ordering::Relaxed);
+            let has_failed = it.has_failed_probe();
             let is_other = Some(it.id) != wanted;
             let faults = [it.is_offline(), has_failed, it.is_cordoned(), free.is_none(), it.is_below_floor(), is_other];
             (faults, free.unwrap_or(0), index)

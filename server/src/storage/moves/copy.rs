@@ -17,11 +17,12 @@ use corelane_core::log::cut_file::CutFile;
 use corelane_core::log::names::{FileStage, PartitionDirectory, SegmentFile, SegmentFileKind};
 use corelane_core::log::partition_metadata::PartitionMetadata;
 
-use super::folders::MoveFolder;
+use super::folders::{MoveFolder, UNFINISHED};
 use super::table::MoveError;
 use crate::storage::PartitionLog;
 use crate::storage::append::floor::Credit;
 use crate::storage::files::directory::PARTITION_METADATA;
+use crate::storage::files::leader_epoch_file::FILE_NAME as EPOCHS;
 use crate::storage::files::segments::remove_all;
 use crate::sys::{DirectoryEntry, OpenMode, Sys};
 use crate::task_sync::{LocalBoxFuture, all_of};
@@ -68,7 +69,7 @@ impl<S: Sys> LogCopy<S> {
         }
     }
 
-    pub(crate) async fn create_folder(&self) -> io::Result<()> {
+    pub(crate) async fn create_folder(&mut self) -> io::Result<()> {
         let sys = &self.log.sys;
         let live = self.folder.root.join(&self.log.name);
         match sys.list(live.clone()).await {
@@ -79,6 +80,12 @@ impl<S: Sys> LogCopy<S> {
         let path = self.folder.path();
         sys.create_directory(path.clone()).await?;
         self.log.files.open(self.folder.mark_in(&path), OpenMode::Create).await?;
+        self.log.files.open(path.join(UNFINISHED), OpenMode::Create).await?;
+        // The copy may be all that is left one day, and only this file knows the remote records of a tiered log.
+        if let Some(epochs) = sys.read_file(self.log.files.directory().join(EPOCHS)).await? {
+            self.lengths.insert(EPOCHS.to_owned(), epochs.len() as u64);
+            sys.replace_file(&path.join(EPOCHS), epochs).await?;
+        }
         let text = PartitionMetadata { topic_id: self.log.key.topic }.to_text();
         sys.replace_file(&path.join(PARTITION_METADATA), Bytes::from(text)).await?;
         sys.sync_directory(self.folder.root.clone()).await
@@ -136,6 +143,7 @@ impl<S: Sys> LogCopy<S> {
             }
             Some(file) => file.base_offset < active,
             None if name == PARTITION_METADATA => return,
+            None if name == EPOCHS && !self.is_last_pass => return self.lengths.extend(obsolete.remove_entry(&name)),
             None => CutFile::parse(&name).is_some(),
         };
         if is_settled && obsolete.get(&name) == Some(&len) {
@@ -236,6 +244,7 @@ impl<S: Sys> LogCopy<S> {
         self.begin_pass().await?;
         while self.step().await?.is_some() {}
         let path = self.folder.path();
+        self.log.sys.remove_file(path.join(UNFINISHED)).await?;
         self.log.sys.sync_directory(path.clone()).await?;
         self.check_files().await?;
         let active = SegmentFile::live(self.log.machine.borrow().active().base, SegmentFileKind::Log);

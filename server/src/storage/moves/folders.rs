@@ -13,6 +13,9 @@ use crate::sys::Sys;
 /// The ids of Kafka's copies, and of other stray folders, have only hex digits.
 const ID_PREFIX: &str = "move";
 
+/// An empty file in a copy until that is complete. Such a folder may end at any byte.
+pub(in crate::storage) const UNFINISHED: &str = "corelane-unfinished";
+
 /// The copy or the retired source of a move.
 #[derive(Clone, Debug)]
 pub(crate) struct MoveFolder {

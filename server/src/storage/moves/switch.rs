@@ -142,7 +142,7 @@ impl<S: Sys> LogCopy<S> {
         let source = log.files.directory();
         let retired = self.folder.retired_in(source.parent().unwrap_or(source));
         let renamed = match rename(&log.sys, source, &retired.path()).await {
-            Err(error) if lacks_space(&error) || error.kind() == io::ErrorKind::PermissionDenied => {
+            Err(error) if is_refusal(&error) => {
                 return Err(error.into());
             }
             renamed => renamed,
@@ -161,4 +161,11 @@ impl<S: Sys> LogCopy<S> {
             SwitchError::InDoubt
         })
     }
+}
+
+/// Whether a rename with this error has certainly not happened. A mount point is busy, and overlayfs answers EXDEV for
+/// a folder of a lower layer.
+fn is_refusal(error: &io::Error) -> bool {
+    use io::ErrorKind::{CrossesDevices, PermissionDenied, ReadOnlyFilesystem, ResourceBusy};
+    lacks_space(error) || matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem | ResourceBusy | CrossesDevices)
 }

@@ -15,7 +15,7 @@ use crate::storage::PartitionKey;
 pub enum MoveError {
     #[error("the replica is not on this broker")]
     NotHere,
-    #[error("the log is offline, or the target directory has failed")]
+    #[error("the log is offline, or its directory or the target has failed or is read-only")]
     Offline,
     #[error("the target directory is cordoned; take it out of cordoned.log.dirs, or name another")]
     Cordoned,

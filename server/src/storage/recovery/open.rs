@@ -43,6 +43,7 @@ use crate::storage::housekeeping::DueLogs;
 use crate::storage::journal::Journal;
 use crate::storage::journal::entries::remove_tokens;
 use crate::storage::moves::MoveState;
+use crate::storage::moves::folders::UNFINISHED;
 use crate::storage::read::tail::Tail;
 use crate::storage::read::tail_cache::TailCache;
 use crate::storage::read::watches::Watches;
@@ -118,8 +119,13 @@ pub(crate) fn open<'a, S: Sys>(
         let directory = root.join(PartitionDirectory::live(topic, key.index).name());
         directory::ensure_owned(sys, root, root_syncs, topic, key, &directory).await?;
         let is_replica = options.on_progress.is_some();
-        let scope =
-            if options.is_cache { CrashScope::whole_log() } else { checkpoints.scope(topic, key.index, is_replica) };
+        // An operator has given the copy of an interrupted move the partition's name.
+        let is_unfinished_copy = sys.read_file(directory.join(UNFINISHED)).await?.is_some();
+        let scope = if options.is_cache || is_unfinished_copy {
+            CrashScope::whole_log()
+        } else {
+            checkpoints.scope(topic, key.index, is_replica)
+        };
         let scope = if options.is_sole { scope.of_sole_replica() } else { scope };
         let scope = options.synced_to.map_or(scope, |offset| scope.keeping(offset));
         let scope = scope.with_gaps(match (options.may_have_followed, settings.compaction) {
@@ -144,6 +150,12 @@ pub(crate) fn open<'a, S: Sys>(
             epochs_in_file,
             mut unsynced,
         } = log?;
+        if is_unfinished_copy {
+            // Order: the next start trusts the files.
+            sync_recovered(sys, &directory, &mut recovered, std::mem::take(&mut unsynced)).await?;
+            sys.remove_file(directory.join(UNFINISHED)).await?;
+            sys.sync_directory(directory.clone()).await?;
+        }
         // The start has checked the tokens. The mark of a lost journal is left, and that loss is reported by now.
         remove_tokens(sys, &directory, &tokens).await?;
         if settings.tiering.is_some() && checkpoints.log_start(topic, key.index) < recovered.log_start {

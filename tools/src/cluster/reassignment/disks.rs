@@ -110,6 +110,13 @@ impl Disks {
         self.directories.insert(node, described.collect());
     }
 
+    /// The directories of a broker that have failed so that it lists none of their logs.
+    pub(crate) fn unlisted(&self, broker: i32) -> impl Iterator<Item = &str> {
+        let is_listed = move |path: &str| self.replicas.iter().any(|((_, id), it)| *id == broker && it.log_dir == path);
+        let all = self.directories.get(&NodeId(broker)).into_iter().flatten();
+        all.filter(move |it| !it.works && !is_listed(&it.path)).map(|it| it.path.as_str())
+    }
+
     /// For a broker that does not tell its room. Its size stays unknown, because directories may share a disk.
     pub(super) fn room(&self, node: NodeId, floor: Option<&str>) -> Option<Room> {
         let mut room = Room::default();

@@ -1,8 +1,10 @@
 //! Partition reassignment: lists replicas and ongoing reassignments, and starts or cancels reassignments.
 
+pub(crate) mod arrivals;
 pub(crate) mod directories;
 mod disk_moves;
 pub(crate) mod disks;
+mod offline;
 pub(crate) mod plan;
 pub(crate) mod throttle;
 

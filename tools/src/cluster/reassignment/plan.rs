@@ -31,6 +31,8 @@ pub(crate) struct Survey {
     pub(super) floors: BTreeMap<NodeId, String>,
     traffic: BTreeMap<TopicPartition, Traffic>,
     moving: BTreeSet<TopicPartition>,
+    /// Those that have an offline replica, and no leader to copy from.
+    pub(super) awaiting_repair: BTreeSet<TopicPartition>,
 }
 
 /// A replica that moves.
@@ -87,7 +89,12 @@ impl Survey {
                 let bytes = disks.largest(&at, &numbers(&replicas));
                 replicas.iter().for_each(|id| survey.include(*id));
                 replicas.retain(|id| moving.get(&at).is_none_or(|it| !it.removing_replicas.contains(&id.0)));
-                survey.partitions.push(Partition { topic: number, replicas, bytes, ..Partition::default() });
+                let mut offline = each.offline_replicas;
+                offline.retain(|id| disks.directories.contains_key(id) && replicas.contains(id));
+                let is_fixed = !offline.is_empty() && each.leader_id == NodeId::NONE;
+                survey.awaiting_repair.extend(is_fixed.then(|| at.clone()));
+                let partition = Partition { topic: number, replicas, offline, bytes, is_fixed, ..Partition::default() };
+                survey.partitions.push(partition);
                 survey.names.push(at);
             }
         }
@@ -126,7 +133,8 @@ impl Survey {
         let leaving = Vec::from_iter(self.nodes.iter().filter(|it| it.role == Role::Leaving).map(|it| it.id));
         for (at, partition) in self.names.iter().zip(&mut self.partitions) {
             let must_move = partition.replicas.iter().any(|id| leaving.contains(id));
-            partition.is_fixed = self.moving.contains(at) || (excluded.contains(at.topic.as_str()) && !must_move);
+            let may_stay = excluded.contains(at.topic.as_str()) || self.awaiting_repair.contains(at);
+            partition.is_fixed = self.moving.contains(at) || (may_stay && !must_move);
             partition.traffic = self.traffic.get(at).copied().filter(|_| has_traffic).unwrap_or_default();
         }
     }
@@ -153,6 +161,11 @@ impl Survey {
 
     pub(crate) fn set_role(&mut self, id: NodeId, role: Role) {
         self.nodes.iter_mut().filter(|node| node.id == id).for_each(|node| node.role = role);
+        if role == Role::Leaving {
+            // A plan must not seem to empty the node while it leaves these there.
+            let held = self.partitions.iter_mut().filter(|partition| partition.replicas.contains(&id));
+            held.for_each(|partition| partition.is_fixed = false);
+        }
     }
 
     /// Marks the nodes that are in maintenance or leaving.
@@ -244,6 +257,12 @@ impl Survey {
         });
         for (id, _) in self.disks.directories.iter().filter(|(_, all)| !all.iter().any(Directory::is_open)) {
             note(format!("Broker {id} gets no replica, because its directories are cordoned or offline."));
+        }
+        if let count @ 1.. = self.offline_after(changes).len() {
+            note(format!(
+                "The plan leaves out {}. `corelane cluster move --offline` rebuilds those that it can on other brokers.",
+                counted(count, "offline replica")
+            ));
         }
         let narrowed = changes.iter().filter(|change| self.loses_rack(change)).count();
         if narrowed > 0 {

@@ -5,12 +5,14 @@ use std::time::Instant;
 use corelane_client::{Destination, admin};
 use corelane_core::base::NodeId;
 
-use super::moves::{MoveArguments, Moving, OUTAGE_MAX, POLL_INTERVAL, REPORT_INTERVAL, print_moves, retry_for};
+use super::moves::{
+    ARRIVED, MoveArguments, Moving, OUTAGE_MAX, POLL_INTERVAL, REPORT_INTERVAL, print_moves, retry_for,
+};
 use crate::cluster::reassignment::directories::{self, DiskMove, is_same};
 use crate::cluster::reassignment::disks::Disks;
 use crate::cluster::reassignment::plan::in_mib;
 use crate::cluster::reassignment::throttle::{LOG_DIR_RATE, ReplacedRates};
-use crate::support::admin::Admin;
+use crate::support::admin::{Admin, TopicPartition};
 use crate::support::failure::Failure;
 use crate::support::output::{counted, line, note};
 
@@ -47,7 +49,7 @@ pub(super) fn run(
     rates.restore(admin)?;
     started?;
     check_arrival(admin, &moves)?;
-    line("Everything is where it should be.")
+    line(ARRIVED)
 }
 
 fn plan(admin: &mut Admin, arguments: &MoveArguments, broker: i32, to: &str) -> Result<Vec<DiskMove>, Failure> {
@@ -65,6 +67,9 @@ fn plan(admin: &mut Admin, arguments: &MoveArguments, broker: i32, to: &str) -> 
         let failure = Failure::new(format!("{path} is not in log.dirs of broker {broker}"));
         return Err(failure.remedy("`corelane cluster log-dirs` lists the directories."));
     }
+    if let Some(failed) = disks.unlisted(broker).find(|path| from.is_none_or(|from| is_same(path, from))) {
+        check_listed(admin, &disks, &arguments.topic, broker, failed)?;
+    }
     let own = disks.replicas.keys().filter(|(_, id)| *id == broker);
     let mut moves: Vec<DiskMove> = own.filter_map(|(at, _)| DiskMove::new(&disks, at, broker, to)).collect();
     moves.retain(|each| {
@@ -74,6 +79,26 @@ fn plan(admin: &mut Admin, arguments: &MoveArguments, broker: i32, to: &str) -> 
     });
     directories::check(admin, &disks, &moves)?;
     Ok(moves)
+}
+
+/// Fails if the broker has replicas of these topics that may lie in its `failed` directory.
+fn check_listed(admin: &mut Admin, disks: &Disks, topics: &[String], broker: i32, failed: &str) -> Result<(), Failure> {
+    for topic in admin.topics(Some(topics).filter(|names| !names.is_empty()))? {
+        for each in topic.partitions.iter().filter(|each| each.replica_nodes.contains(&NodeId(broker))) {
+            let at = TopicPartition::new(topic.name.as_deref().unwrap_or_default(), each.partition_index.0);
+            if !disks.replicas.contains_key(&(at.clone(), broker)) {
+                return Err(on_failed_disk(&at, broker, failed));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn on_failed_disk(at: &TopicPartition, broker: i32, path: &str) -> Failure {
+    Failure::new(format!("{at} cannot be moved: {path} of broker {broker} has failed or is read-only")).remedy(
+        "`corelane cluster move --offline` rebuilds its replicas from other brokers. If there is no other replica, \
+         stop the broker, copy that whole directory to a new disk, and name the copy in log.dirs instead.",
+    )
 }
 
 /// Reads the disks once all brokers of these moves answer.
@@ -112,6 +137,11 @@ pub(super) fn wait(admin: &mut Admin, moves: &[DiskMove]) -> Result<(), Failure>
 /// Fails if one of these moves was cancelled or given up.
 pub(super) fn check_arrival(admin: &mut Admin, moves: &[DiskMove]) -> Result<(), Failure> {
     let disks = read_disks(admin, moves)?;
+    for each in moves.iter().filter(|each| !disks.replicas.contains_key(&(each.at.clone(), each.broker))) {
+        if let Some(path) = disks.unlisted(each.broker).find(|it| is_same(it, &each.from) || is_same(it, &each.to)) {
+            return Err(on_failed_disk(&each.at, each.broker, path));
+        }
+    }
     let now = moves.iter().filter_map(|each| DiskMove::new(&disks, &each.at, each.broker, &each.to));
     let mut wrong = now.filter(|each| !is_same(&each.from, &each.to));
     let Some(DiskMove { at, broker, from, .. }) = wrong.next() else { return Ok(()) };

@@ -121,7 +121,7 @@ enum Action {
         #[command(flatten)]
         arguments: ElectArguments,
     },
-    /// Reassign partitions: move replicas off a broker, onto new brokers or to another disk. Prints the plan first.
+    /// Reassign partitions: off a broker or a failed disk, onto new brokers or to another disk. Prints the plan first.
     Move {
         #[command(flatten)]
         common: Common,

@@ -32,6 +32,7 @@ const PROPAGATION_MAX: Duration = Duration::from_secs(10);
 /// The time for a broker to answer a small request, before a list of moves leaves it out.
 const PROBE_TIMEOUT_MS: u64 = 2_000;
 const NAMED_MAX: usize = 10;
+pub(super) const ARRIVED: &str = "Everything is where it should be.";
 
 /// Arguments of `corelane cluster move`.
 #[derive(Args, Debug)]
@@ -39,6 +40,9 @@ pub(crate) struct MoveArguments {
     /// Move every replica off these brokers. By default, topics and bytes are spread evenly instead.
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     from: Vec<i32>,
+    /// Rebuild the offline replicas of running brokers on other brokers: those of a failed disk, and refused logs.
+    #[arg(long, conflicts_with_all = ["from", "broker"])]
+    offline: bool,
     /// Brokers that receive replicas; by default, all that are up.
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     to: Vec<i32>,
@@ -115,27 +119,42 @@ pub(crate) fn move_replicas(admin: &mut Admin, arguments: &MoveArguments, json: 
         return disk_moves::run(admin, arguments, broker, to, json);
     }
     let survey = survey(admin, arguments)?;
-    let mut changes = survey.plan(if arguments.from.is_empty() { Goal::Balance } else { Goal::Drain })?;
+    let goal = match arguments.from.as_slice() {
+        [] if arguments.offline => Goal::Rebuild,
+        [] => Goal::Balance,
+        _ => Goal::Drain,
+    };
+    let mut changes = survey.plan(goal)?;
     changes.retain(|change| survey.is_copy(change));
-    survey.print(&changes, Vec::new(), json)?;
-    if arguments.dry_run {
-        if !changes.is_empty() {
-            note("Nothing was changed. Leave out --dry-run to carry this out.");
-        }
-        return Ok(());
-    }
-    // The survey counts these moves as done, so an empty plan would claim too much.
-    if moving(admin)?.keys().any(|at| !changes.is_empty() || survey.names.binary_search(at).is_ok()) {
-        let failure = Failure::new("other partitions are being moved");
-        return Err(failure.remedy("watch them with `corelane cluster moves --wait`, or end them with --cancel"));
-    }
+    survey.check_sources(&changes)?;
     let to_move = |change: &Change| Move {
         partition: survey.names[change.partition].clone(),
         from: numbers(&survey.partitions[change.partition].replicas),
         to: numbers(&change.replicas),
     };
     let moves: Vec<Move> = changes.iter().map(to_move).collect();
-    if moves.is_empty() { Ok(()) } else { carry_out(admin, &moves, arguments) }
+    let arrivals = survey.arrivals(&Vec::from_iter(moves.iter().map(|each| (&each.partition, each.to.as_slice()))))?;
+    survey.print(&changes, Vec::new(), json)?;
+    // A replica that cannot be rebuilt holds up no other.
+    let outcome = if arguments.offline { survey.check_rebuilt(&changes) } else { Ok(()) };
+    if arguments.dry_run {
+        if !changes.is_empty() {
+            note("Nothing was changed. Leave out --dry-run to carry this out.");
+        }
+        return outcome;
+    }
+    // The survey counts these moves as done, so an empty plan would claim too much.
+    if moving(admin)?.keys().any(|at| !changes.is_empty() || survey.names.binary_search(at).is_ok()) {
+        let failure = Failure::new("other partitions are being moved");
+        return Err(failure.remedy("watch them with `corelane cluster moves --wait`, or end them with --cancel"));
+    }
+    if moves.is_empty() {
+        return outcome;
+    }
+    arrivals.iter().try_for_each(|arrival| arrival.announce(admin))?;
+    carry_out(admin, &moves, arguments)?;
+    outcome?;
+    if arguments.no_wait { Ok(()) } else { line(ARRIVED) }
 }
 
 fn carry_out(admin: &mut Admin, moves: &[Move], arguments: &MoveArguments) -> Result<(), Failure> {
@@ -198,8 +217,7 @@ fn check_arrival(
         wrong.truncate(NAMED_MAX);
         let failure = Failure::new(format!("{count} did not move: {}", wrong.join("; ")));
         Err(failure.remedy("A move was cancelled, or a partition is new. Start the move again."))
-    })?;
-    line("Everything is where it should be.")
+    })
 }
 
 pub(super) fn retry_for<T>(limit: Duration, mut attempt: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
@@ -272,7 +290,8 @@ pub(crate) fn moves(admin: &mut Admin, arguments: &MovesArguments, json: bool) -
         disk_moves::wait(admin, &between_disks)?;
         lift_throttles(admin)?;
         disk_moves::check_arrival(admin, &between_disks)?;
-        return check_arrival(admin, &watched, &|_, _| false);
+        check_arrival(admin, &watched, &|_, _| false)?;
+        return line(ARRIVED);
     }
     let mut moving = with_progress(moving(admin)?, &disks);
     if arguments.cancel {

@@ -178,6 +178,8 @@ const HANDS_OVER: &str = "it hands its partitions over";
 const CHECKS: &str = "it checks the installed program, and stops";
 const IS_DOWN: &str = "it is down";
 const CATCHES_UP: &str = "its replicas catch up";
+const HAS_OFFLINE: &str = "it has offline replicas, whose cause its log names; repair them, or rebuild them elsewhere \
+                           with `corelane cluster move --offline`";
 
 struct Step<'a> {
     context: Context<'a>,
@@ -298,8 +300,12 @@ impl Step<'_> {
         };
         // This does not wait until the node leads, because one with a full disk hands over again.
         let has_more = elected >= PERIODIC_ELECTIONS_MAX;
-        if has_more || self.context.image.topics().any(|topic| topic.partitions().any(|(_, it)| lags(it))) {
-            return Some(CATCHES_UP.to_owned());
+        let image = self.context.image;
+        let mut lagging = image.topics().flat_map(|topic| topic.partitions()).filter(|(_, it)| lags(it)).peekable();
+        if has_more || lagging.peek().is_some() {
+            // The restart may have caused that, so the next node must not follow.
+            let is_offline = lagging.any(|(_, it)| super::directories::has_failed(image, it, id));
+            return Some(if is_offline { HAS_OFFLINE } else { CATCHES_UP }.to_owned());
         }
         self.set(id, STATE, None);
         None

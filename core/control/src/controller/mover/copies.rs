@@ -1,9 +1,9 @@
 //! Makes a plan from the image and the reported sizes, and starts its copies a few at a time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use corelane_core::base::{NodeId, PartitionIndex};
+use corelane_core::base::{NodeId, PartitionIndex, Uuid};
 use corelane_core::limits::{LARGE_MOVE_WEIGHT, MOVE_STEP_RECORDS_MAX, MOVES_OF_BROKER_MAX, SMALL_MOVE_BYTES_MAX};
 use corelane_core::metadata::operations::NodeState;
 use corelane_core::metadata::{MetadataImage, Partition, Topic};
@@ -13,10 +13,12 @@ use super::progress::Work;
 use super::sizes::{Load, LogKey, Sizes};
 use super::stall::Stall;
 use crate::controller::changes::Changes;
+use crate::controller::directories::has_failed;
 use crate::controller::partition_change::{Election, without};
 use crate::controller::placement::{can_lead, takes_replicas};
 use crate::controller::reassignment::{is_moving, revert, start};
 use crate::controller::tiering::{LacksTiering, is_tiered, lacks_tiering};
+use crate::planner::arrivals::{self, Place};
 use crate::planner::{self, Goal, Node, Refusal, Role, Traffic};
 
 /// A change of a plan. It is due while the partition has the replicas `from`.
@@ -51,10 +53,12 @@ pub(super) struct Copies<'a> {
     sizes: &'a Sizes,
     /// Their room is less the bytes that are on their way.
     nodes: BTreeMap<NodeId, Node>,
+    /// The same for each of their data directories.
+    directories: BTreeMap<NodeId, Vec<(Uuid, u64)>>,
     /// The weight of the copies that each node sends or receives.
     load: BTreeMap<NodeId, usize>,
-    /// A plan changes only these partitions.
-    only: Option<BTreeSet<LogKey>>,
+    /// A plan changes only these partitions, and replaces one replica of each.
+    only: Option<BTreeMap<LogKey, NodeId>>,
     pub(super) running: usize,
     pub(super) missing_bytes: u64,
     /// A leaving node still has a replica.
@@ -73,6 +77,7 @@ impl<'a> Copies<'a> {
             image,
             sizes,
             nodes: BTreeMap::new(),
+            directories: BTreeMap::new(),
             load: BTreeMap::new(),
             only: None,
             running: 0,
@@ -83,6 +88,7 @@ impl<'a> Copies<'a> {
         };
         for id in image.brokers.keys().chain(leaving).copied() {
             copies.nodes.insert(id, Node { room: sizes.room(id), ..node(image, id) });
+            copies.directories.extend(sizes.load(id).map(|load| (id, load.directories.clone())));
         }
         let any_leaves = |ids: &[NodeId]| ids.iter().any(|id| leaving.contains(id));
         for (topic, index, partition) in partitions(image) {
@@ -100,7 +106,7 @@ impl<'a> Copies<'a> {
             if let Some(id) = partition.adding_replicas.iter().find(fails).filter(|_| is_tiered(image, &topic.name)) {
                 copies.remote_failure = Some(Stall::RemoteStore(*id));
             }
-            copies.count((topic.id, index), partition, &partition.adding_replicas);
+            copies.count((topic.id, index), partition, &partition.adding_replicas, &[]);
         }
         copies
     }
@@ -115,10 +121,22 @@ impl<'a> Copies<'a> {
         self.nodes.values().find(|node| node.role == Role::Down).map(|node| node.id)
     }
 
-    /// Limits the plans to the replicas of these partitions on an absent node.
-    pub(super) fn replace_only(&mut self, id: NodeId, keys: BTreeSet<LogKey>) {
-        self.nodes.entry(id).or_insert_with(|| Node::unknown(id)).role = Role::Leaving;
-        self.only = Some(keys);
+    /// Limits the plans to these replicas.
+    pub(super) fn replace_only(&mut self, replicas: BTreeMap<LogKey, NodeId>) {
+        self.only = Some(replicas);
+    }
+
+    /// The replicas that running brokers have on a failed disk, or have refused.
+    pub(super) fn offline(&self, key: LogKey, partition: &Partition) -> Vec<NodeId> {
+        let runs = |id: NodeId| self.nodes.get(&id).is_some_and(|node| node.is_running);
+        let is_refused = |id: NodeId| self.sizes.load(id).is_some_and(|load| load.refused.contains(&key));
+        let ids = partition.replicas.iter().copied();
+        ids.filter(|id| runs(*id) && (is_refused(*id) || has_failed(self.image, partition, *id))).collect()
+    }
+
+    /// Whether a leader can serve a copy.
+    pub(super) fn has_source(&self, key: LogKey, partition: &Partition) -> bool {
+        partition.leader.is_some_and(|id| !self.offline(key, partition).contains(&id))
     }
 
     /// The reports of the nodes that run.
@@ -150,7 +168,20 @@ impl<'a> Copies<'a> {
         sums
     }
 
-    fn count(&mut self, key: LogKey, partition: &Partition, targets: &[NodeId]) {
+    /// The directories that a new copy must get on its targets. `None` if one of them lacks the room.
+    fn place(&self, bytes: u64, targets: &[NodeId]) -> Option<Vec<(NodeId, Uuid)>> {
+        let mut named = Vec::new();
+        for id in targets {
+            match self.directories.get(id).map_or(Place::Any, |rooms| arrivals::place(rooms, bytes, 0)) {
+                Place::Any => {}
+                Place::On(directory) => named.push((*id, directory)),
+                Place::Nowhere => return None,
+            }
+        }
+        Some(named)
+    }
+
+    fn count(&mut self, key: LogKey, partition: &Partition, targets: &[NodeId], named: &[(NodeId, Uuid)]) {
         let bytes = self.sizes.of_partition(key, partition);
         self.running += 1;
         for id in targets.iter().chain(&partition.leader) {
@@ -159,6 +190,10 @@ impl<'a> Copies<'a> {
         for id in targets {
             let missing_bytes = bytes.saturating_sub(self.sizes.of_replica(key, *id));
             self.missing_bytes = self.missing_bytes.saturating_add(missing_bytes);
+            if let Some(rooms) = self.directories.get_mut(id) {
+                let directory = named.iter().find(|it| it.0 == *id).map(|it| it.1);
+                arrivals::reserve(rooms, directory.or(partition.assigned_directory(*id)), missing_bytes);
+            }
             if let Some(room) = self.nodes.get_mut(id).and_then(|node| node.room.as_mut()) {
                 room.sum_bytes = room.sum_bytes.saturating_sub(missing_bytes);
                 room.space.used_bytes = room.space.used_bytes.saturating_add(missing_bytes);
@@ -168,10 +203,14 @@ impl<'a> Copies<'a> {
 
     pub(super) fn obstacle_of(&self, topic: &Topic, index: PartitionIndex, partition: &Partition) -> Option<Stall> {
         let name = &topic.name;
-        if partition.leader.is_none() {
-            return Some(Stall::NoLeader { name: Arc::clone(name), index });
+        let offline = self.offline((topic.id, index), partition);
+        if !self.has_source((topic.id, index), partition) {
+            let name = Arc::clone(name);
+            return Some(match offline.iter().find(|id| partition.counts_on(**id)) {
+                Some(&id) => Stall::Offline { name, index, id },
+                None => Stall::NoLeader { name, index },
+            });
         }
-        let offline = self.image.offline_replicas(partition);
         without(&partition.adding_replicas, &partition.isr).into_iter().find_map(|id| {
             if self.image.broker(id).is_none_or(|broker| broker.fenced) {
                 return Some(absence(self.image, id));
@@ -197,15 +236,22 @@ impl<'a> Copies<'a> {
             let is_tiered = is_tiered(self.image, &topic.name);
             for (index, partition) in topic.partitions() {
                 places.push((topic, index));
+                let key = (topic.id, index);
+                let offline = match &self.only {
+                    Some(only) => Vec::from_iter(only.get(&key).copied()),
+                    None => self.offline(key, partition),
+                };
+                let awaits_repair = self.only.is_none() && !offline.is_empty() && !self.has_source(key, partition);
                 layout.push(planner::Partition {
                     topic: number,
                     replicas: without(&partition.replicas, &partition.removing_replicas),
                     // Self-healing must not put even an empty replica on a full disk.
-                    bytes: self.sizes.of_partition((topic.id, index), partition).max(u64::from(goal == Goal::Heal)),
-                    traffic: traffic.get(&(topic.id, index)).copied().unwrap_or_default(),
+                    bytes: self.sizes.of_partition(key, partition).max(u64::from(goal == Goal::Heal)),
+                    traffic: traffic.get(&key).copied().unwrap_or_default(),
                     is_fixed: is_moving(partition)
-                        || (is_excluded && !partition.replicas.iter().any(leaves))
-                        || self.only.as_ref().is_some_and(|it| !it.contains(&(topic.id, index))),
+                        || ((is_excluded || awaits_repair) && !partition.replicas.iter().any(leaves))
+                        || (self.only.is_some() && offline.is_empty()),
+                    offline,
                     is_tiered,
                 });
             }
@@ -247,6 +293,7 @@ impl<'a> Copies<'a> {
             }
             let Some((topic, partition)) = planned.due_in(image) else { continue };
             let targets = without(to, from);
+            let mut directories = Vec::new();
             if !targets.is_empty() {
                 let is_busy = |id: &NodeId| self.load.get(id).is_some_and(|load| *load >= MOVES_OF_BROKER_MAX);
                 if targets.iter().chain(&partition.leader).any(is_busy) {
@@ -258,18 +305,21 @@ impl<'a> Copies<'a> {
                         && node.room.is_some_and(|it| it.fits(bytes))
                         && !(node.lacks_tiering && is_tiered(image, &topic.name))
                 };
-                if !targets.iter().all(|id| self.nodes.get(id).is_some_and(takes)) {
+                let are_open = targets.iter().all(|id| self.nodes.get(id).is_some_and(takes));
+                let Some(named) = self.place(bytes, &targets).filter(|_| are_open) else {
                     is_blocked = true;
                     continue;
-                }
-                if partition.leader.is_none() {
+                };
+                if !self.has_source(*key, partition) {
                     self.obstacle = self.obstacle.take().or_else(|| self.obstacle_of(topic, key.1, partition));
                     continue;
                 }
-                self.count(*key, partition, &targets);
+                self.count(*key, partition, &targets, &named);
+                directories = named;
             }
             let mut change = changes.begin(topic, key.1, partition);
             start(&mut change, to.clone());
+            change.directories = directories;
             if *elects && targets.is_empty() {
                 change.election = Election::Preferred;
             }

@@ -270,13 +270,16 @@ fn has_reports(image: &MetadataImage, sizes: &Sizes, since: Option<Monotonic>, n
     Ok(are_new)
 }
 
-/// Returns why a preferred leader that serves cannot be elected yet.
+/// Returns why a preferred leader that serves cannot be elected yet. Nothing waits for an offline replica.
 fn elect_preferred(changes: &mut Changes<'_>, copies: &Copies<'_>, elected: &mut BTreeSet<LogKey>) -> Option<Stall> {
     let mut lagging = None;
     let excluded = changes.image_before().operations().excluded_topics();
     for (topic, index, partition) in partitions(changes.image_before()) {
         let preferred = partition.replicas.first().filter(|id| partition.leader != Some(**id) && copies.serves(**id));
         let Some(id) = preferred.filter(|_| !excluded.contains(&*topic.name)) else { continue };
+        if copies.offline((topic.id, index), partition).contains(id) {
+            continue;
+        }
         if !partition.isr.contains(id) {
             lagging = lagging.or(Some((&topic.name, index, id)));
         } else if changes.record_count() < MOVE_STEP_RECORDS_MAX && elected.insert((topic.id, index)) {

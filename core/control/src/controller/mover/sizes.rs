@@ -3,9 +3,10 @@
 //! A controller may have neither a route nor a login to the brokers. So the brokers send, in the same way as their
 //! [log reports](crate::controller::log_reports). Each entry has two numbers. Those without a topic describe the
 //! disks, and the room ends a report. Traffic has the complement of its partition's index. An older controller skips
-//! all but sizes and room, because it knows no such partitions.
+//! all but sizes and room, because it knows no such partitions. That includes the room of each data directory, whose
+//! id stands for the topic.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use corelane_core::base::{BrokerEpoch, Monotonic, NodeId, PartitionIndex, TopicId, Uuid};
@@ -26,11 +27,18 @@ const SPACE: LogKey = (Uuid::ZERO, PartitionIndex(1));
 const FLOOR_AND_FAILURE: LogKey = (Uuid::ZERO, PartitionIndex(2));
 const DISK_WORK: LogKey = (Uuid::ZERO, PartitionIndex(3));
 const REMOTE_FAILURE: LogKey = (Uuid::ZERO, PartitionIndex(4));
+const DIRECTORY_ROOM: PartitionIndex = PartitionIndex(i32::MIN);
+/// The second number of a refused log.
+const REFUSED: u64 = 1;
 
 /// The parts of a report beside the sizes of logs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Load {
     pub room: Room,
+    /// The [rooms](crate::planner::arrivals::rooms) of its data directories, by their ids.
+    pub directories: Vec<(Uuid, u64)>,
+    /// The metadata do not show a refused log that may still lead.
+    pub refused: BTreeSet<LogKey>,
     /// The part that this broker has served, also of partitions that have left it since.
     pub traffic: Vec<(LogKey, Traffic)>,
     /// The moves between its disks that the balance still needs.
@@ -64,8 +72,10 @@ pub fn has_sizes(request: &FetchRequest) -> bool {
 /// The requests that carry one report, in their order.
 #[must_use]
 pub fn to_requests(id: NodeId, epoch: BrokerEpoch, logs: Vec<(LogKey, u64)>, load: Load) -> Vec<FetchRequest> {
-    let Load { room, traffic, disk_work, lacks_disk_room, is_remote_failing } = load;
+    let Load { room, directories, refused, traffic, disk_work, lacks_disk_room, is_remote_failing } = load;
     let mut entries = Vec::from_iter(logs.into_iter().map(|(key, bytes)| (key, bytes, 0)));
+    entries.extend(refused.into_iter().map(|key| (key, 0, REFUSED)));
+    entries.extend(directories.into_iter().map(|(id, bytes)| ((id, DIRECTORY_ROOM), bytes, 0)));
     for ((topic, index), rates) in traffic {
         entries.push(((topic, PartitionIndex(!index.0)), rates.bytes_in, rates.bytes_out));
     }
@@ -144,9 +154,7 @@ impl SizeReports {
     /// Keeps only the sizes of replicas that the sender has in `image`.
     pub fn add(&mut self, image: &MetadataImage, request: &FetchRequest, now: Monotonic) {
         let id = NodeId(request.replica_state.replica_id);
-        if registered(image, id, BrokerEpoch(request.replica_state.replica_epoch)).is_none() {
-            return;
-        }
+        let Some(broker) = registered(image, id, BrokerEpoch(request.replica_state.replica_epoch)) else { return };
         // The first requests of a report may have gone to the previous controller.
         let begun = self.begun.remove(&id);
         let Some(mut report) = (request.session_epoch == 0).then(Report::default).or(begun) else { return };
@@ -172,7 +180,12 @@ impl SizeReports {
                     load.is_remote_failing = true;
                 } else if key == DISK_WORK {
                     load.disk_work = Work { partitions: first, bytes: second };
+                } else if key.1 == DIRECTORY_ROOM {
+                    if broker.log_dirs.contains(&key.0) && load.directories.len() < broker.log_dirs.len() {
+                        load.directories.push((key.0, first));
+                    }
                 } else if partition(key).is_some_and(|partition| partition.replicas.contains(&id)) {
+                    load.refused.extend((second == REFUSED).then_some(key));
                     report.logs.insert(key, first.min(REPORTED_LOG_BYTES_MAX));
                 } else if partition(served).is_some() && load.traffic.len() < image.partition_count() {
                     load.traffic.push((served, Traffic { bytes_in: first, bytes_out: second }));

@@ -24,6 +24,11 @@ pub(super) enum Stall {
     #[error("{name}-{index} has no leader to copy from. Start its nodes, or see `corelane cluster elect --unclean`.")]
     NoLeader { name: Arc<str>, index: PartitionIndex },
     #[error(
+        "{name}-{index} has no replica to copy from, because its log on node {id} is offline. That node's log names \
+         the cause. Repair it, and start the node again."
+    )]
+    Offline { name: Arc<str>, index: PartitionIndex, id: NodeId },
+    #[error(
         "The disk for {name}-{index} on node {id} is full, cordoned or has failed. Make room there, or cancel and \
          repeat the command for a new plan."
     )]

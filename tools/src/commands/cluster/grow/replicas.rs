@@ -65,7 +65,10 @@ impl Topics {
     }
 
     pub(super) fn await_in_sync(&self) -> Option<Step> {
-        self.await_all("in-sync replicas", |name| self.is_grown(name))
+        let is_online =
+            |name: &str| self.is_grown(name) || self.partitions(name).all(|it| it.offline_replicas.is_empty());
+        self.await_all("the offline replicas (see `corelane cluster status`)", is_online)
+            .or_else(|| self.await_all("in-sync replicas", |name| self.is_grown(name)))
     }
 
     /// The partitions with too few replicas. Internal topics come first, and alone, because all groups, transactions
@@ -97,18 +100,21 @@ impl Topics {
         }
         check_settings(admin, nodes, &names)?;
         // The plan comes first, so that no minimum is lowered for a copy that cannot begin.
-        let planned = survey(admin)?.targets(Goal::Grow(REPLICAS));
+        let survey = survey(admin)?;
+        let planned = survey.targets(Goal::Grow(REPLICAS));
         // The command waits after this failure, and prints only its first line.
         let planned = planned.map_err(|failure| Failure::new(failure.to_string().replace('\n', ". ")))?;
-        let mut targets = Vec::new();
+        let mut targets = Vec::<(&TopicPartition, &Vec<i32>)>::new();
         for (name, partition) in &batch {
             let target = planned.get_key_value(&TopicPartition::new(name, partition.partition_index.0));
             targets.push(target.ok_or_else(|| Failure::new(format!("the replicas of {name} have just changed")))?);
         }
+        let arrivals = survey.arrivals(&Vec::from_iter(targets.iter().map(|(at, to)| (*at, to.as_slice()))))?;
         let described = settings::of_topics(admin, Destination::Any, names.iter().copied(), &[min_isr::MIN_ISR])?;
         if let Some(step) = min_isr::lower(admin, self, &described, cluster)? {
             return Ok(Some(step));
         }
+        arrivals.iter().try_for_each(|arrival| arrival.announce(admin))?;
         if let Some(error) = reassign(admin, targets.into_iter().map(|(at, to)| (at, Some(to.clone()))))?.first() {
             let message = if error.message.is_empty() { error.code.message() } else { &error.message };
             return Err(Failure::new(error.prefixed(message)).refused(error.code, message));

@@ -79,28 +79,36 @@ pub(super) fn only_absent(
     let fenced = image.brokers.keys().filter(|id| is_absent(image, **id) && !operations.is_healed(**id));
     let mut away = missed.iter().chain(fenced).copied();
     let Some(id) = away.next() else { return Ok(None) };
-    if maintenance::is_pending(operations) {
-        return Err(Obstacle::Maintenance);
-    }
-    if operations.is_moving() {
-        return Err(Obstacle::Operation);
-    }
+    check_idle(image)?;
     let voters = members.iter().filter(|it| it.is_voter && !it.is_live && image.broker(it.id).is_none());
     if let Some(other) = away.chain(voters.map(|it| it.id)).find(|other| *other != id) {
         return Err(Obstacle::SeveralAway(id, other));
     }
+    check_moves(image, id).map(|()| Some(id))
+}
+
+pub(super) fn check_idle(image: &MetadataImage) -> Result<(), Obstacle> {
+    if maintenance::is_pending(image.operations()) {
+        return Err(Obstacle::Maintenance);
+    }
+    if image.operations().is_moving() { Err(Obstacle::Operation) } else { Ok(()) }
+}
+
+/// Checks that the replicas of that broker can be given new places.
+pub(super) fn check_moves(image: &MetadataImage, id: NodeId) -> Result<(), Obstacle> {
     // A cancellation could not tell them from its own.
-    if operations.rebuilding() != Some(id) && partitions(image).any(|(_, _, partition)| replaces(partition, id)) {
+    if image.operations().rebuilding() != Some(id) && partitions(image).any(|(_, _, partition)| replaces(partition, id))
+    {
         return Err(Obstacle::OtherMoves(id));
     }
     let has_racks = image.brokers.values().any(|broker| broker.rack.is_some());
     match image.brokers.values().find(|broker| has_racks && !broker.fenced && broker.rack.is_none()) {
         Some(broker) => Err(Obstacle::NoRack(broker.broker_id)),
-        None => Ok(Some(id)),
+        None => Ok(()),
     }
 }
 
-/// Why the replica on `absent` must stay. Only the planner knows the free space.
+/// Why the offline replica on `absent` must stay. Only the planner knows the free space.
 pub(super) fn skip(
     image: &MetadataImage,
     topic: &str,
@@ -118,9 +126,10 @@ pub(super) fn skip(
         serving.map(|it| it.broker_id).filter(|id| !partition.replicas.contains(id))
     };
     let is_tiered = is_tiered(image, topic);
+    let runs = !is_absent(image, absent);
     match open().filter(|id| !(is_tiered && lacks_tiering(image, *id))).map(neighbours).min() {
-        _ if partition.leader.is_none() => Some(Skip::NoLeader),
-        _ if has_diverged => Some(Skip::Diverged),
+        _ if partition.leader.is_none() => Some(if runs { Skip::LastCopy } else { Skip::NoLeader }),
+        _ if has_diverged => Some(if runs { Skip::DivergedOnDisk } else { Skip::Diverged }),
         _ if is_moving(partition) => Some(Skip::Moving),
         None if open().next().is_some() => Some(Skip::NoTiering),
         None => Some(Skip::NoBroker),

@@ -1,4 +1,5 @@
-//! Rebuilds the replicas of the one node that has been away for too long, as ordinary reassignments.
+//! Rebuilds the replicas of the one node that has been away for too long, as ordinary reassignments. While none is
+//! away, it rebuilds the offline replicas of running brokers, for one broker at a time.
 //!
 //! Such a reassignment drops the absent replica only in the record that brings the new one into the ISR. Votes and
 //! registrations are never changed.
@@ -6,10 +7,11 @@
 //! Each step plans anew from the [settings](corelane_core::metadata::healing) and the partitions. Only the time away is
 //! in memory, so a change of the controller can delay the copies, and never hastens them.
 
+mod failed_disks;
 mod guards;
 mod obstacle;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::compact::CompactCollect;
@@ -18,6 +20,7 @@ use corelane_core::metadata::healing::{DIVERGED, DONE, DUE, OBSTACLE, PLANNING, 
 use corelane_core::metadata::operations::{NodeState, node_key, record};
 use corelane_core::metadata::{MetadataImage, MetadataRecord};
 
+use self::failed_disks::FailedDisks;
 pub use self::guards::admit;
 use self::guards::{is_absent, missed_brokers, only_absent, skip, voter_list};
 use self::obstacle::{Obstacle, Skip, Skipped};
@@ -32,10 +35,11 @@ use crate::planner::Goal;
 use crate::quorum::Member;
 
 /// The timers between two steps.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Healer {
     /// The only absent node, and the time since which nothing has been in the way.
     absent: Option<(NodeId, Monotonic)>,
+    failed_disks: FailedDisks,
     /// The last time at which a new replica had to be given up.
     failed_at: Option<Monotonic>,
     /// The running copies, their fewest missing bytes, and when those were reached.
@@ -81,6 +85,7 @@ impl Healer {
             return changes.into_records();
         }
         let before = self.absent.take();
+        let disks_before = std::mem::take(&mut self.failed_disks);
         if let Some(after_ms) = after_ms {
             let missed = missed_brokers(image);
             match only_absent(image, members, &missed) {
@@ -94,7 +99,8 @@ impl Healer {
                     }
                 }
                 Ok(None) => {
-                    outcome.status = image.brokers.keys().copied().find(|id| operations.is_healed(*id)).map(done)
+                    outcome.status = image.brokers.keys().copied().find(|id| operations.is_healed(*id)).map(done);
+                    self.heal_disks(&mut changes, sizes, &disks_before, after_ms, &mut outcome);
                 }
                 Err(obstacle) => outcome.obstacles.push(obstacle.to_string()),
             }
@@ -109,7 +115,10 @@ impl Healer {
     fn store(&mut self, changes: &mut Changes<'_>, Outcome { is_planning, rebuilding, status, obstacles }: Outcome) {
         set(changes, PLANNING, is_planning.then_some("true"));
         set(changes, REBUILDING, rebuilding.map(|id| id.to_string()).as_deref());
-        let copying = rebuilding.map(|id| format!("The replicas of node {id} are being rebuilt on other brokers."));
+        let copying = rebuilding.map(|id| {
+            let replicas = if is_absent(changes.image_before(), id) { "replicas" } else { "offline replicas" };
+            format!("The {replicas} of node {id} are being rebuilt on other brokers.")
+        });
         set(changes, STATUS, copying.or(status).as_deref());
         if self.blocked.has_lasted(!obstacles.is_empty(), changes.context().now, STALL_MS_MIN) {
             set(changes, OBSTACLE, Some(&obstacles.join(" ")));
@@ -130,7 +139,7 @@ impl Healer {
         for (topic, index, partition) in partitions(image).filter(|(_, _, partition)| replaces(partition, id)) {
             has_copies = !is_leaving;
             // Without a leader, the unfinished copy may be the best one left.
-            if partition.leader.is_none() || changes.record_count() >= MOVE_STEP_RECORDS_MAX {
+            if !copies.has_source((topic.id, index), partition) || changes.record_count() >= MOVE_STEP_RECORDS_MAX {
                 continue;
             }
             let is_held_back = holds_back(image, (topic.id, index), partition);
@@ -160,45 +169,79 @@ impl Healer {
         is_missed: bool,
         out: &mut Outcome,
     ) {
-        let Context { image, now, .. } = changes.context();
+        let image = changes.image_before();
         // Only an unregistration deletes the fields of a node.
         if image.broker(id).is_some() {
             set(changes, &node_key(id, STAGE), Some(if is_missed { DUE } else { DONE }));
         }
-        if !is_missed {
+        if is_missed {
+            self.rebuild(changes, sizes, &[id], out);
+        } else {
             out.status = Some(done(id));
-            return;
         }
-        if image.operations().get(DIVERGED).is_none() || out.rebuilding.is_some_and(|other| other != id) {
+    }
+
+    fn heal_disks<'a>(
+        &mut self,
+        changes: &mut Changes<'a>,
+        sizes: &'a Sizes,
+        before: &FailedDisks,
+        after_ms: u64,
+        out: &mut Outcome,
+    ) {
+        let Context { image, now, .. } = changes.context();
+        match before.next(image, now) {
+            Ok(found) => self.failed_disks = found,
+            Err(obstacle) => out.obstacles.push(obstacle.to_string()),
+        }
+        let due = self.failed_disks.due(image, now, after_ms);
+        if !due.is_empty() {
+            self.rebuild(changes, sizes, &due, out);
+        } else if let Some(id) = self.failed_disks.first() {
+            out.status = Some(format!("Node {id} has offline replicas. They will be rebuilt after {after_ms} ms."));
+        }
+    }
+
+    /// Plans for the offline replicas of these brokers, and starts the copies for one of them.
+    fn rebuild<'a>(&mut self, changes: &mut Changes<'a>, sizes: &'a Sizes, ids: &[NodeId], out: &mut Outcome) {
+        let Context { image, now, .. } = changes.context();
+        if image.operations().get(DIVERGED).is_none() || out.rebuilding.is_some_and(|id| !ids.contains(&id)) {
             return;
         }
         let diverged = Diverged::of(image);
         let mut skipped = Skipped::default();
-        let mut wanted = Vec::new();
-        for (topic, index, partition) in partitions(image).filter(|it| it.2.replicas.contains(&id)) {
+        let mut wanted = BTreeMap::new();
+        let mut names = Vec::new();
+        for (topic, index, partition) in partitions(image) {
+            let Some(id) = image.offline_replicas(partition).into_iter().find(|id| ids.contains(id)) else { continue };
             match skip(image, &topic.name, partition, id, diverged.contains((topic.id, index))) {
-                Some(Skip::Moving) if replaces(partition, id) => {}
+                Some(Skip::Moving) if ids.iter().any(|id| replaces(partition, *id)) => {}
                 Some(why) => skipped.add(why, &topic.name, index),
-                None => wanted.push((topic, index)),
+                None => {
+                    wanted.insert((topic.id, index), id);
+                    names.push((topic, index));
+                }
             }
         }
         out.is_planning = !wanted.is_empty();
         // The throttle begins with that setting, so it precedes the first copy.
-        let is_throttled = image.operations().rebuilding() == Some(id);
-        if out.is_planning || is_throttled {
+        let throttled = image.operations().rebuilding().filter(|id| ids.contains(id));
+        if out.is_planning || throttled.is_some() {
             let mut copies = Copies::survey(changes, sizes, &[]);
             let is_too_slow = self.is_too_slow(&copies, now) && out.rebuilding.is_some();
             let remote_failure = copies.remote_failure.as_ref().map(ToString::to_string);
             out.obstacles.extend(is_too_slow.then(|| remote_failure.unwrap_or_else(|| Obstacle::TooSlow.to_string())));
-            copies.replace_only(id, wanted.iter().map(|(topic, index)| (topic.id, *index)).collect_set());
+            copies.replace_only(wanted.clone());
             match has_reports(image, sizes, None, now).and_then(|_| copies.plan(Goal::Heal, FreeSpace::Respect)) {
-                Ok(plan) => {
+                Ok(mut plan) => {
                     let planned: BTreeSet<_> = plan.iter().map(|change| change.key).collect_set();
-                    for (topic, index) in wanted.iter().filter(|it| !planned.contains(&(it.0.id, it.1))) {
+                    for (topic, index) in names.iter().filter(|it| !planned.contains(&(it.0.id, it.1))) {
                         skipped.add(Skip::NoRoom, &topic.name, *index);
                     }
-                    out.rebuilding = out.rebuilding.or((!plan.is_empty()).then_some(id));
-                    if is_throttled && self.failed_at.is_none_or(|at| now >= at.plus_ms(MOVE_PATIENCE_MS)) {
+                    let sources = plan.iter().map(|change| wanted[&change.key]);
+                    out.rebuilding = out.rebuilding.or(sources.min_by_key(|id| (Some(*id) != throttled, *id)));
+                    plan.retain(|change| Some(wanted[&change.key]) == throttled);
+                    if self.failed_at.is_none_or(|at| now >= at.plus_ms(MOVE_PATIENCE_MS)) {
                         copies.start_due(changes, &plan);
                     }
                 }

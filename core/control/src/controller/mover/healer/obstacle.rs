@@ -34,13 +34,20 @@ pub(super) enum Skip {
          lack. Start it, or give them up with `corelane cluster remove`."
     )]
     Diverged,
+    #[error("no leader to copy from, so its offline replica may be the last copy. Repair that, and restart its node.")]
+    LastCopy,
+    #[error(
+        "an unclean election has happened, or cannot be ruled out, so its offline replica may have records that the \
+         others lack. Repair it, or rebuild it with `corelane cluster move --offline`, which keeps its files."
+    )]
+    DivergedOnDisk,
     #[error("another reassignment has not ended. Wait for it, or cancel it.")]
     Moving,
     #[error("no other broker takes a replica. Let one join, or end a cordon.")]
     NoBroker,
     #[error("it is tiered, and no other broker has tiered storage. Set remote.log.storage.system.enable=true on one.")]
     NoTiering,
-    #[error("a new replica would crowd another rack. Let a broker join the rack of the absent node.")]
+    #[error("a new replica would crowd another rack. Let a broker join the rack of the missing one.")]
     NoRack,
     #[error(
         "too little free space on the brokers that may take a replica. Add a disk or a broker, or free some space."
