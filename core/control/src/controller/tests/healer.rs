@@ -391,3 +391,38 @@ fn a_tiered_replica_is_rebuilt_only_on_a_broker_with_tiering() {
     assert_eq!(cluster.steps(ENOUGH_STEPS), [0, 1]);
     assert!((0..2).all(|index| cluster.world.partition(index).adding_replicas == [NodeId(5)]));
 }
+
+#[test]
+fn offline_replicas_are_rebuilt_after_the_stated_time_for_one_broker_at_a_time() {
+    let mut cluster = Cluster::on();
+    cluster.world.fail_log(2, 0);
+    cluster.world.fail_log(3, 1);
+    assert!(cluster.steps(WAIT_STEPS).is_empty() && cluster.text(STATUS).contains("Node 2 has offline replicas"));
+    assert_eq!(cluster.steps(ENOUGH_STEPS), [0]);
+    assert_eq!(cluster.world.partition(0).removing_replicas, ids(&[2]));
+    let new = cluster.world.partition(0).adding_replicas[0].0;
+    cluster.world.change_isr(&[1, 3, new]);
+    assert_eq!(cluster.steps(3), [1]);
+    assert!(cluster.has_3(0) && cluster.text(STATUS).contains("offline replicas of node 3"));
+
+    // The disk comes back.
+    cluster.world.assign(3, 1, directory(3, 0));
+    cluster.world.ask(cluster.world.isr_change(1, &[4, 3]));
+    assert!(cluster.steps(ENOUGH_STEPS).is_empty() && cluster.has_3(1) && cluster.text(STATUS).is_empty());
+}
+
+#[test]
+fn an_offline_replica_stays_if_it_may_have_the_only_copy_of_records() {
+    for is_on_before in [true, false] {
+        let mut cluster = if is_on_before { Cluster::on() } else { Cluster::off() };
+        cluster.world.fail_log(3, 0);
+        cluster.elect_uncleanly(None);
+        cluster.world.ask(cluster.world.isr_change(1, &[4]));
+        cluster.world.fail_log(4, 1);
+        cluster.turn_on();
+        assert!(cluster.steps(ENOUGH_STEPS).is_empty());
+        for words in ["t-0: an unclean election", "cluster move --offline", "may be the last copy"] {
+            assert!(cluster.text(OBSTACLE).contains(words), "{}", cluster.text(OBSTACLE));
+        }
+    }
+}

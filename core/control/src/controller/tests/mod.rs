@@ -286,16 +286,23 @@ impl World {
 
     /// The broker says that its log is lost, and then that it has a new one.
     fn replace_log(&mut self, broker: i32, index: i32) {
+        self.fail_log(broker, index);
+        self.assign(broker, index, directory(broker, 0));
+    }
+
+    fn fail_log(&mut self, broker: i32, index: i32) {
+        self.assign(broker, index, corelane_core::metadata::directory::LOST);
+    }
+
+    fn assign(&mut self, broker: i32, index: i32, id: Uuid) {
         use assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
-        for id in [corelane_core::metadata::directory::LOST, directory(broker, 0)] {
-            let partitions = vec![PartitionData { partition_index: PartitionIndex(index) }];
-            let directories = vec![DirectoryData { id, topics: vec![TopicData { topic_id: TOPIC, partitions }] }];
-            self.ask(AssignReplicasToDirsRequest {
-                broker_id: NodeId(broker),
-                broker_epoch: self.epoch(broker),
-                directories,
-            });
-        }
+        let partitions = vec![PartitionData { partition_index: PartitionIndex(index) }];
+        let directories = vec![DirectoryData { id, topics: vec![TopicData { topic_id: TOPIC, partitions }] }];
+        self.ask(AssignReplicasToDirsRequest {
+            broker_id: NodeId(broker),
+            broker_epoch: self.epoch(broker),
+            directories,
+        });
     }
 
     fn reassign(&mut self, replicas: Option<&[i32]>) -> ErrorCode {

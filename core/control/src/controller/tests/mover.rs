@@ -398,3 +398,20 @@ fn a_balance_does_not_end_on_reports_from_before_it() {
     }
     cluster.finish(None);
 }
+
+#[test]
+fn a_balance_ends_without_its_offline_replicas() {
+    let mut cluster = Cluster::new();
+    cluster.world.fail_log(1, 0);
+    // Only its broker knows of this one, which is the last in sync.
+    cluster.world.ask(cluster.world.isr_change(1, &[1]));
+    cluster.load.refused.insert((TOPIC, PartitionIndex(1)));
+    cluster.set(BALANCE, "b").unwrap();
+    cluster.finish(None);
+    assert_eq!((cluster.get(BALANCED), cluster.world.partition(0).replicas[0]), (Some("b"), NodeId(1)));
+    assert_eq!(cluster.world.partition(1).replicas, ids(&[1, 2, 3]));
+
+    cluster.remove(1).unwrap();
+    cluster.run(None);
+    assert!(cluster.get(STALL).is_some_and(|why| why.contains("t-1 has no replica to copy from")));
+}

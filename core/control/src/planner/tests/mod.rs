@@ -236,3 +236,18 @@ fn a_node_without_tiering_gets_no_tiered_replica() {
     assert_eq!(topics_on_last(&nodes, Goal::Drain), Ok([false, true]));
     assert_eq!(topics_on_last(&nodes, Goal::Heal), Ok([false, true]));
 }
+
+#[test]
+fn an_offline_replica_neither_leads_nor_moves_until_it_is_rebuilt() {
+    let offline = |replicas: &[i32]| Partition { offline: vec![NodeId(2)], ..partition(0, replicas, MIB) };
+    let lists = |after: Vec<Partition>| Vec::from_iter(after.into_iter().map(|it| it.replicas));
+    for after in lists(planned(&nodes("...."), &vec![offline(&[1, 2]); 8], Goal::Balance).unwrap()) {
+        assert!(after[0] != NodeId(2) && after[1] == NodeId(2));
+    }
+    // The second partition has no broker to go to, and holds up no other.
+    let before = [offline(&[2, 1]), offline(&[1, 2, 3]), partition(0, &[2, 1], MIB)];
+    let rebuilt = lists(vec![partition(0, &[3, 1], MIB), before[1].clone(), before[2].clone()]);
+    assert_eq!(planned(&nodes("aba"), &before, Goal::Rebuild).map(lists), Ok(rebuilt.clone()));
+    assert_eq!(planned(&nodes("abb"), &before, Goal::Heal).map(lists), Ok(rebuilt));
+    assert_eq!(plan(&nodes("aba"), &before, Goal::Heal), Ok(Vec::new()));
+}
