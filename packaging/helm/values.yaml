@@ -6,11 +6,13 @@ imagePullSecrets: []
 
 # A node's id is the ordinal of its pod. Nodes 0 to 2 are controllers and brokers, and further ones only brokers.
 replicas: 3
+# Lets `replicas` fall below these nodes, whose pods cannot show that `corelane cluster remove` has removed them.
+removedNodes: []
 
 # By default, the id follows from the namespace and the release's name. It cannot change.
 clusterId: ""
 
-# Settings under Kafka's names.
+# Settings under Kafka's names. Put numbers of more than 15 digits in quotes.
 config:
   default.replication.factor: 3
   # The cluster stores this one at its first start. Change it later with `corelane configs alter --broker-defaults`.
@@ -18,13 +20,18 @@ config:
 
 # Further environment variables, as in a pod.
 env: []
+# Further volumes and their mounts, as in a pod: a Secret for a config provider, or a CA for AWS_CA_BUNDLE.
+extraVolumes: []
+extraVolumeMounts: []
+# An existing service account, such as one with rights on the bucket of tiered storage.
+serviceAccountName: ""
 
 storage:
   size: 20Gi
   # Empty for the default StorageClass.
   className: ""
 
-# A node runs a shard for each core of its CPU limit.
+# A node runs a shard for each core of its CPU limit. These limits also hold if you set only requests; null removes one.
 resources:
   limits:
     cpu: 2
@@ -62,7 +69,7 @@ stopWaitSeconds: 1800
 dnsCacheSeconds: 30
 clusterDomain: cluster.local
 
-# Admits only the nodes themselves to the controller and inter-broker ports.
+# Admits only the nodes themselves to the ports between them.
 networkPolicy: true
 # Turn this off for a trial on fewer machines than nodes.
 onePodPerMachine: true

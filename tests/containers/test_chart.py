@@ -52,6 +52,13 @@ def assert_healthy(release):
     return status
 
 
+def until_waiting(release, pods, answers):
+    for pod in pods:
+        release.until("it starts or waits", lambda it=pod: it.readiness and (it.is_ready or answers in it.log()))
+        assert "ready in" not in pod.log()
+        assert pod.restarts == 0
+
+
 def issue_certificate(release, folder):
     for old in [*folder.glob("broker.pem"), *folder.glob("alice.*")]:
         old.unlink()
@@ -219,12 +226,66 @@ def test_two_lost_volumes_begin_no_empty_cluster(release, module_engine):
     release.plane.kubectl("delete", "pvc/data-corelane-1", "pod/corelane-1", "pvc/data-corelane-2", "pod/corelane-2")
     release.until("both have a new pod", lambda: len(release.history()) == 5)
     empty = release.pods()[1:]
-    release.until("they start, or keep failing", lambda: all(pod.is_ready or pod.restarts >= 2 for pod in empty))
-    for pod in empty:
-        assert not pod.is_ready
-        assert "only node 0 serves" in pod.log()
+    until_waiting(release, empty, "Serving: 0. Empty: ")
     assert release.pod(0).restarts == 0
     assert TOPIC in release.corelane("topics", "list")
+    kill(module_engine, release.pod(0))
+    until_waiting(release, empty, "Neither: 0.")
+
+
+def test_silent_survivor_is_not_taken_for_empty(release, module_engine):
+    release.install()
+    kill(module_engine, *release.pods())
+    release.plane.kubectl("delete", "pvc/data-corelane-1", "pod/corelane-1", "pvc/data-corelane-2", "pod/corelane-2")
+    release.until("both have a new pod", lambda: len(release.history()) == 5)
+    until_waiting(release, release.pods()[1:], "Neither: 0.")
+
+
+def test_rollback_after_a_wrong_super_user_does_not_wait_for_the_hook(release):
+    release.install()
+    authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+    release.apply(config={"authorizer.class.name": authorizer, "super.users": "User:typo"})
+    release.until("the probe names the cause", lambda: "Check super.users" in str(release.pod(2).readiness))
+    stuck = release.pod(2)
+    release.plane.helm("rollback", "corelane")
+    release.until_rolled_out()
+    assert "the cluster refuses this pod's commands" in stuck.hook.stderr
+    assert_healthy(release)
+
+
+def test_old_pods_end_when_a_new_installation_has_tls(release, tmp_path):
+    release.install()
+    old = release.pods()
+    issue_certificate(release, tmp_path)
+    # It keeps the hooks waiting, and the Service's name never goes.
+    release.corelane("cluster", "maintenance", 0)
+    release.values["tls"] = {"secretName": "corelane-tls"}
+    release.plane.kubectl("delete", "statefulset/corelane", "--wait=false")
+    release.until("all pods are deleted", lambda: all(pod.deleted.is_set() for pod in old))
+    release.apply()
+    release.until_rolled_out()
+    assert [(pod.hook.returncode, pod.exit_code) for pod in old] == [(0, 0)] * 3
+
+
+def test_pod_is_ready_while_it_receives_the_copies_of_a_move(release):
+    release.install(replicas=4)
+    release.corelane("topics", "create", "large", "--partitions=4")
+    release.pod(0).exec("corelane", "produce", "large", stdin=("x" * 100_000 + "\n") * 400)
+    release.corelane("cluster", "move", "--from=0", "--topic=large", "--throttle=1000", "--no-wait")
+    for pod in release.pods():
+        probe = pod.exec("bash", "/etc/corelane/chart/node.sh", "ready", check=False)
+        assert probe.returncode == 0, probe.stderr
+    assert '"adding":[' in release.corelane("cluster", "moves", "--json")
+
+
+def test_scale_down_is_refused_for_a_pod_that_is_down(release, module_engine):
+    release.install(replicas=4)
+    kill(module_engine, release.pod(3))
+    release.until("the pod is not ready", lambda: not release.pod(3).is_ready)
+    assert "would stop node 3 with its partitions" in release.refusal(replicas=3)
+    release.corelane("cluster", "remove", 3)
+    release.apply(replicas=3, removedNodes=[3])
+    release.until_rolled_out()
 
 
 def test_scale_up_and_down(release):

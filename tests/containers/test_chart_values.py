@@ -45,6 +45,14 @@ def test_default_cluster_id_never_changes(helm):
         ({"config": {"log.dirs": "/tmp"}}, "config has log.dirs"),
         ({"config": {"corelane.self.healing.after.ms": 60_000}}, "no effect in a file"),
         ({"resources": {"limits": {"memory": "512m"}}}, "Write Mi or Gi"),
+        ({"config": {"log.flush.interval.messages": 2**63 - 1}}, "Put it in quotes"),
+        ({"config": {"log.retention.bytes": 2**53 + 1}}, "Put it in quotes"),
+        ({"resources": {"requests": {"cpu": 4}}}, "Raise resources.limits.cpu"),
+        ({"resources": {"requests": {"cpu": "2001m"}}}, "Raise resources.limits.cpu"),
+        ({"resources": {"requests": {"memory": "2.2G"}}}, "Raise resources.limits.memory"),
+        ({"podSecurityContext": {"runAsUser": 0}}, "runAsNonRoot is true"),
+        ({"extraVolumes": [{"name": "data", "emptyDir": {}}]}, "a volume of the chart"),
+        ({"removedNodes": [2]}, "Take it off the list"),
         ({"racks": {"names": ["a", "b", "c"]}}, "racks.enabled=true"),
         ({"racks": {"enabled": True, "names": ["a"]}}, "1 entries for 3 nodes"),
         ({"external": {"type": "Ingress"}}, "'NodePort', 'LoadBalancer'"),
@@ -58,6 +66,26 @@ def test_wrong_values_are_refused(helm, values, error):
     refused = helm("template", "corelane", **values)
     assert refused.returncode != 0
     assert error in refused.stderr
+
+
+@pytest.mark.parametrize(
+    ("values", "text"),
+    [
+        ({"config": {"log.flush.interval.messages": str(2**63 - 1)}}, f"messages={2**63 - 1}"),
+        ({"config": {"log.retention.bytes": 2**53 - 1}}, f"bytes={2**53 - 1}"),
+        ({"resources": {"requests": {"cpu": "2000m", "memory": "2.1G"}}}, '"memory":"2.1G"'),
+        ({"resources": {"requests": {"memory": 2**31}}}, f'"memory":{2**31}'),
+        ({"resources": {"requests": {"cpu": 4}, "limits": {"cpu": None}}}, '"limits":{"memory":"2Gi"}'),
+        ({"resources": None}, "resources: null"),
+        ({"storage": {"size": "1.5Ti"}}, "storage: 1.5Ti"),
+        ({"serviceAccountName": "tiering"}, 'serviceAccountName: "tiering"'),
+        ({"extraVolumes": [{"name": "store-ca", "emptyDir": {}}]}, "\n          name: store-ca"),
+        ({"extraVolumeMounts": [{"name": "store-ca", "mountPath": "/ca"}]}, "\n            - mountPath: /ca"),
+    ],
+)
+def test_right_values_arrive_as_written(helm, values, text):
+    rendered = helm("template", "corelane", **values)
+    assert text in rendered.stdout, rendered.stderr
 
 
 @pytest.mark.parametrize("name", ["1st", "a.b", "a" * 42])

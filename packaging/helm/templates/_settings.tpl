@@ -8,7 +8,6 @@ controller.listener.names: CONTROLLER
 inter.broker.listener.name: INTERNAL
 listener.security.protocol.map: {{ printf "CLIENT:%[1]s,INTERNAL:%[1]s,CONTROLLER:%[1]s,EXTERNAL:%[1]s" $protocol }}
 log.dirs: /var/lib/kafka/data
-corelane.admin.address: 0.0.0.0:9404
 {{- if .Values.tls.secretName }}
 ssl.keystore.type: PEM
 ssl.keystore.location: /etc/corelane/tls/node.pem

@@ -10,7 +10,7 @@ spec:
     matchLabels: {{- include "corelane.labels" . | nindent 6 }}
   ingress:
     - ports: [{port: 9092}, {port: 9094}, {port: 9404}]
-    - ports: [{port: 9091}, {port: 9093}]
+    - ports: [{port: 9091}, {port: 9093}, {port: 9405}]
       from:
         - podSelector:
             matchLabels: {{- include "corelane.labels" . | nindent 14 }}

@@ -25,7 +25,7 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext: {{ toJson .Values.podSecurityContext }}
-      {{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" }}
+      {{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "serviceAccountName" "tolerations" }}
       {{- if $value }}
       {{ $key }}: {{ toJson $value }}
       {{- end }}
@@ -71,6 +71,8 @@ spec:
             - name: KAFKA_NODE_ID
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
             - {name: POD_HOST, value: "{{ $name }}-$(KAFKA_NODE_ID).{{ include "corelane.domain" . }}"}
+            - name: INSTALLATION
+              value: {{ omit (include "corelane.fixed" . | fromYaml) "corelane/storage" | toJson | quote }}
             - {name: STOP_WAIT_SECONDS, value: "{{ int .Values.stopWaitSeconds }}"}
             - {name: DNS_CACHE_SECONDS, value: "{{ int .Values.dnsCacheSeconds }}"}
             {{- if .Values.racks.enabled }}
@@ -102,6 +104,7 @@ spec:
             - {name: controller, containerPort: 9093}
             - {name: external, containerPort: 9094}
             - {name: metrics, containerPort: 9404}
+            - {name: facts, containerPort: 9405}
           livenessProbe:
             httpGet: {path: /healthz, port: metrics}
             timeoutSeconds: 5
@@ -111,7 +114,7 @@ spec:
           readinessProbe:
             exec:
               command: [bash, /etc/corelane/chart/node.sh, ready]
-            timeoutSeconds: 20
+            timeoutSeconds: 25
             failureThreshold: 1
           lifecycle:
             preStop:
@@ -130,6 +133,7 @@ spec:
             {{- if .Values.tls.secretName }}
             - {name: tls, mountPath: /etc/corelane/tls, readOnly: true}
             {{- end }}
+            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - {name: tmp, emptyDir: {}}
         - {name: chart, configMap: {name: {{ $name }}}}
@@ -142,6 +146,7 @@ spec:
               - {key: {{ quote .Values.tls.keystore }}, path: node.pem}
               - {key: {{ quote .Values.tls.truststore }}, path: ca.pem}
         {{- end }}
+        {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim

@@ -47,6 +47,7 @@ class Pod:
         machine = plane.call("GET", f"/api/v1/nodes/{self._spec['nodeName']}")
         self._machine_address = machine["status"]["addresses"][0]["address"]
         self._reported: object = None
+        self._last_state: dict[str, Any] = {}
 
     def exec(self, *command: object, **options: Any) -> Done:
         return self._engine.docker("exec", "--interactive", self.container, *command, **options)
@@ -67,7 +68,10 @@ class Pod:
                 return
             if self._is_alive(liveness):
                 failing_since = time.monotonic()
-            elif not self._engine.inspect(self.container)["State"]["Running"]:
+            elif not (state := self._engine.inspect(self.container)["State"])["Running"]:
+                # As with the policy FallbackToLogsOnError.
+                message = self.log()[-2_048:] if state["ExitCode"] else ""
+                self._last_state = {"terminated": {"exitCode": state["ExitCode"], "message": message}}
                 self._report(is_running=False, is_ready=False)
                 if not self.is_held:
                     self._engine.docker("start", self.container)
@@ -167,13 +171,14 @@ class Pod:
     def _report(self, is_running: bool, is_ready: bool) -> None:
         now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
         state = {"running": {"startedAt": now}} if is_running else {"waiting": {"reason": "CrashLoopBackOff"}}
+        container = {"name": self._container["name"], "ready": is_ready, "state": state, "lastState": self._last_state}
         status = {
             "phase": "Running",
             "podIP": self._address,
             "conditions": [{"type": "Ready", "status": str(is_ready), "lastTransitionTime": now}],
-            "containerStatuses": [{"name": self._container["name"], "ready": is_ready, "state": state}],
+            "containerStatuses": [container],
         }
-        if self._reported != (is_running, is_ready):
+        if self._reported != (is_running, is_ready, self._last_state):
             self._plane.call("PATCH", f"{CORE}/pods/{self.name}/status", {"status": status})
-        self._reported = (is_running, is_ready)
+        self._reported = (is_running, is_ready, self._last_state)
         self.is_ready = is_ready
