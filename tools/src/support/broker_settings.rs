@@ -120,11 +120,41 @@ pub fn configure_with(
 }
 
 pub fn read_file(path: &Path) -> Result<Vec<Setting>, Failure> {
-    parse_properties(&path.display().to_string(), &read_small_text(path)?).map_err(|errors| refused(&errors))
+    let name = path.display().to_string();
+    let bytes = read_small_file(path)?;
+    let settings = parse_properties(&name, &decode_text(&bytes)).map_err(|errors| refused(&errors))?;
+    check_encoding_of_rules(&name, &bytes, &settings).map_err(|error| refused(&[error]))?;
+    Ok(settings)
+}
+
+/// Kafka reads every file as ISO-8859-1. A rule with other letters there would give its users other names here.
+fn check_encoding_of_rules(file: &str, bytes: &[u8], settings: &[Setting]) -> Result<(), ConfigError> {
+    const RULES: [&str; 2] = ["sasl.kerberos.principal.to.local.rules", "ssl.principal.mapping.rules"];
+    let is_rule = |setting: &&Setting| RULES.iter().any(|name| setting.name.ends_with(name));
+    for rule in settings.iter().filter(is_rule).filter(|rule| !rule.value.is_ascii()) {
+        let as_kafka = parse_properties(file, &bytes.iter().copied().map(char::from).collect::<String>());
+        if as_kafka
+            .unwrap_or_default()
+            .iter()
+            .any(|it| it.name == rule.name && it.location == rule.location && it.value != rule.value)
+        {
+            let message = format!(
+                "{}: Kafka reads this file as ISO-8859-1, and so has other letters in the rule; write each one beyond \
+                 ASCII like \\u00fc to apply it, or remove the rule",
+                rule.name
+            );
+            return Err(ConfigError { location: rule.location.clone(), message });
+        }
+    }
+    Ok(())
 }
 
 /// The text of a file with settings or secrets, in any encoding that an editor saves.
 pub fn read_small_text(path: &Path) -> Result<String, Failure> {
+    read_small_file(path).map(|bytes| decode_text(&bytes))
+}
+
+fn read_small_file(path: &Path) -> Result<Vec<u8>, Failure> {
     const BYTES_MAX: u64 = 16 << 20;
     let (name, mut bytes) = (path.display(), Vec::new());
     let read = File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
@@ -133,7 +163,7 @@ pub fn read_small_text(path: &Path) -> Result<String, Failure> {
             "{name} has more than 16 MiB, which is too much for settings; check the path"
         )));
     }
-    Ok(decode_text(&bytes))
+    Ok(bytes)
 }
 
 /// A failure with a line for each error.
