@@ -131,3 +131,24 @@ def test_an_expired_ticket_is_renewed_without_a_login(kdc, cluster_toolbox, tmp_
         known = len(kdc.log())
         kdc.start()
         until("the broker has a new ticket", lambda: f"{BROKER} for {BROKER}" in kdc.log()[known:])
+
+
+def test_an_outdated_key_is_sent_once_and_a_new_keytab_repairs_the_node(kdc, cluster_toolbox, tmp_path):
+    """Many KDCs lock an account after a few wrong keys."""
+    outdated = kdc.keytab(BROKER)
+    kdc.administer(HOME, "modprinc", "+requires_preauth", "-maxlife", "8 seconds", BROKER)
+    present = shutil.copy(outdated, tmp_path / "controller.keytab")
+    login = {"listener.name.controller.gssapi.sasl.jaas.config": keytab_login(BROKER, present)}
+    with cluster_with(kdc, tmp_path, ["corelane"], cluster_toolbox, "corelane", of_controller=login) as cluster:
+        ((number, broker),) = cluster.start().brokers.items()
+        kdc.renew_key(BROKER, present)
+        # The renewer has failed several times by then.
+        until("the ticket has expired", lambda: "not renewed, and has expired" in broker.log_path.read_text())
+        assert kdc.log().count("PREAUTH_FAILED") == 1
+
+        cluster.kill(number)
+        cluster.spawn(broker)
+        until("the start has sent the key", lambda: kdc.log().count("PREAUTH_FAILED") > 1)
+        os.replace(shutil.copy(present, tmp_path / "next"), outdated)
+        broker.wait_until_ready()
+        assert kdc.log().count("PREAUTH_FAILED") == 2

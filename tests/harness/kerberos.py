@@ -101,6 +101,12 @@ class Kdc:
         """Gives the principal a new key, and adds that to the file."""
         self.administer(principal.split("@")[1], "ktadd", "-q", "-k", keytab, principal)
 
+    def write_keytab(self, path: Path, keys: list[tuple[str, str, int]]) -> None:
+        """Makes each key from a principal, a password and a version, without the KDC."""
+        path.unlink(missing_ok=True)
+        lines = [f"addent -password -p {name} -k {version} -e aes256-cts\n{word}\n" for name, word, version in keys]
+        self._run("ktutil", typed=f"{''.join(lines)}wkt {path}\n")
+
     def login(self, principal: str) -> str:
         return keytab_login(principal, self.keytab(principal))
 
@@ -124,10 +130,11 @@ class Kdc:
         assert found, f"{name} is missing: tests/setup/wide kerberos"
         return found
 
-    def _run(self, program: str, *arguments: object) -> None:
+    def _run(self, program: str, *arguments: object, typed: str = "") -> None:
         line = [self._program(program), *map(str, arguments)]
         done = subprocess.run(
-            line, env=self._own_environment, capture_output=True, text=True, timeout=SECONDS_MAX, check=False
+            line, env=self._own_environment, input=typed, capture_output=True, text=True, timeout=SECONDS_MAX,
+            check=False,
         )
         assert done.returncode == 0, f"{line}: {done.stdout}{done.stderr}"
 

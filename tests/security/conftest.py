@@ -3,6 +3,7 @@
 import pytest
 from logins import secure
 
+from harness.gssapi import Context
 from harness.kerberos import BROKER, Kdc
 
 
@@ -21,3 +22,15 @@ def kdc(tmp_path_factory):
     kdc.keytab(BROKER)
     yield kdc
     kdc.end()
+
+
+@pytest.fixture
+def context_of(kdc, monkeypatch):
+    """Begins a login with the tickets of a cache."""
+    monkeypatch.setenv("KRB5_CONFIG", str(kdc.config))
+
+    def begin(cache, service=BROKER, **options):
+        monkeypatch.setenv("KRB5CCNAME", str(cache))
+        return Context(service, **options)
+
+    return begin

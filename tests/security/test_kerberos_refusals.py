@@ -9,7 +9,7 @@ import pytest
 from kerberized import JAAS, prepare
 
 from harness.connection import Connection
-from harness.gssapi import INTEGRITY, Context, GssError
+from harness.gssapi import INTEGRITY, GssError
 from harness.kerberos import AWAY, BROKER, HOME, HOST, keytab_login, set_clock_offset
 from harness.waiting import until
 
@@ -31,18 +31,6 @@ def node(module_brokers, broker_kind, kdc):
 @pytest.fixture(scope="module")
 def own_node(module_brokers, kdc):
     return prepare(module_brokers.create("corelane-1"), kdc).start()
-
-
-@pytest.fixture
-def context_of(kdc, monkeypatch):
-    """Begins a login with the tickets of a cache."""
-    monkeypatch.setenv("KRB5_CONFIG", str(kdc.config))
-
-    def begin(cache, service=BROKER, **options):
-        monkeypatch.setenv("KRB5CCNAME", str(cache))
-        return Context(service, **options)
-
-    return begin
 
 
 def assert_refused(node, token, cause):
@@ -196,3 +184,19 @@ def test_a_full_disk_keeps_nobody_out(brokers, kdc, context_of):
     assert node.present(token).error == 0
     with pytest.raises(EOFError):
         node.present(token)
+
+
+@pytest.mark.parametrize("is_full_at_first", [True, False], ids=["freed", "filled"])
+def test_a_login_is_not_repeated_after_the_state_of_the_disk_has_changed(brokers, kdc, context_of, is_full_at_first):
+    node = prepare(brokers.create("corelane-1"), kdc).start()
+    cache = node.broker.directory / ".corelane_replay_cache"
+    if is_full_at_first:
+        cache.symlink_to("/dev/full")
+    token = context_of(kdc.kinit(ALICE), flags=INTEGRITY).step()
+    assert node.present(token).error == 0
+    cache.unlink()
+    if not is_full_at_first:
+        cache.symlink_to("/dev/full")
+    with pytest.raises(EOFError):
+        node.present(token)
+    until("the log names the cause", lambda: "Request is a replay" in node.log())
