@@ -11,6 +11,7 @@ from cluster.test_forming import AUTHORIZER, corelane
 from cluster.test_restart import PATIENT, form, leaders, read_until, refusal, running, starts
 from harness.broker import Corelane, free_port
 from harness.waiting import until, until_equal
+from tiered.logs import TIERED_TOPIC, Log, tiered_settings
 
 ASKS_KAFKA = False
 ACLS = f"authorizer.class.name={AUTHORIZER}\nallow.everyone.if.no.acl.found=true\n"
@@ -151,4 +152,36 @@ def test_a_manual_restart_stops_after_a_loss_of_protection(machines):
         node.stop()
         node.start()
         read_until(command, "the restart stops after node 2: it has lost protection")
+        assert command.wait() == 1
+
+
+def test_a_restart_stops_at_the_first_node_with_another_store(machines, tmp_path):
+    (store := tmp_path / "store").mkdir()
+    cluster = form(machines, Corelane.binary, **PATIENT | tiered_settings(store))
+    cluster.place_topic("tiered", [1, 2, 3], **TIERED_TOPIC)
+    log = Log(cluster.brokers[1], "tiered")
+    end = log.fill(3)
+    log.await_tiered()
+    for node in cluster.brokers.values():
+        node.file.write_text("rsm.config.key.prefix=prod/\n")
+    assert "nor this cluster's segments" in refusal(cluster, "restart")
+    assert starts(cluster) == [1, 1, 1]
+    log.check(0, end)
+
+
+@pytest.mark.full_only
+def test_a_manual_restart_stops_after_a_node_with_another_store(machines, tmp_path):
+    (store := tmp_path / "store").mkdir()
+    cluster = form(machines, Corelane.binary, **PATIENT | tiered_settings(store))
+    cluster.place_topic("tiered", [1, 2, 3], **TIERED_TOPIC)
+    log = Log(cluster.brokers[1], "tiered")
+    log.fill(3)
+    log.await_tiered()
+    node = cluster.brokers[2]
+    node.file.write_text("rsm.config.key.prefix=prod/\n")
+    with running(cluster.address, "restart", "--manual") as command:
+        read_until(command, "Restart node 2 now")
+        node.stop()
+        node.start()
+        read_until(command, "it cannot use the remote store: neither the marker object")
         assert command.wait() == 1
