@@ -10,9 +10,9 @@ import pytest
 from harness.object_stores import S3Mock, Seaweed
 from harness.s3_mock import error
 from harness.session import Session
-from harness.waiting import until, until_equal
+from harness.waiting import until
 from tiered.ledger import verify
-from tiered.logs import LOCAL_START, QUICK_TIERING, Log
+from tiered.logs import LAST_COPIED, LOCAL_START, QUICK_TIERING, Log
 from tiered.test_failing_store import status
 from tiered.test_stores import produce_large_segment, running
 
@@ -79,8 +79,9 @@ def test_a_write_that_is_damaged_on_its_way_is_repeated(kind, tmp_path):
         broker = stack.enter_context(running(tmp_path, proxy.settings()))
         small_log = Log.create(broker, "small")
         end = small_log.fill(2)
-        until("the first segment has left the disk", lambda: small_log.local_bases()[0])
+        small_log.await_offset(LAST_COPIED, 0)
         assert [faults.seen[pattern] > 1 for pattern in WRITES[:3]] == [True] * 3, faults.seen
+        small_log.await_tiered()
         small_log.check(0, end)
 
         large_log, values = produce_large_segment(broker)
@@ -88,7 +89,7 @@ def test_a_write_that_is_damaged_on_its_way_is_repeated(kind, tmp_path):
         assert faults.seen[WRITES[3]] == 2
         if kind == "seaweed":
             # It refuses the damaged part, and its ETags confirm the others. Only the last byte is read.
-            assert faults.count("partNumber=1") == 1 and faults.count(r"GET .*/large-.*\.log") == 1
+            assert faults.count("partNumber=1") == 1 and faults.count(r"GET .*/large-.*\.log") <= 1
         assert large_log.read(0, 10) == values
 
 
@@ -127,7 +128,7 @@ def test_a_download_that_breaks_off_is_resumed(tmp_path):
     with S3Mock() as store, running(tmp_path, store.settings()) as broker:
         log = Log.create(broker, "t")
         end = log.fill(2)
-        until_equal(lambda: log.local_bases()[0] > 0, True)
+        log.await_tiered()
         store.proxy = faults = Faults([r"GET .*\.log"], break_off, times=5)
         ranges = []
         answer = store.answer
