@@ -10,8 +10,12 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use super::chunks::Chunks;
-use super::segment::RemoteSegment;
+use super::records::check_segment;
+use super::segment::{RemoteSegment, SegmentState};
+use crate::base::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
+use crate::compact::CompactSort;
 use crate::limits::{REMOTE_CHUNK_BYTES, REMOTE_INDEXES_BYTES_MAX};
+use crate::log::epochs::EpochEntry;
 use crate::partition_key::PartitionKey;
 
 /// The small files of a segment in Kafka's formats, and one list of our own.
@@ -124,6 +128,40 @@ impl Manifest {
         Ok(Self { log_bytes, chunks, indexes: index_places(member(&manifest, "segmentIndexes"))? })
     }
 
+    /// The segment as its first record described it. `json` is the text that this manifest was parsed from.
+    ///
+    /// # Errors
+    /// The description is absent or malformed.
+    pub fn segment(&self, json: &[u8]) -> Result<RemoteSegment, InvalidObject> {
+        let manifest: Value = serde_json::from_slice(json).unwrap_or_default();
+        let segment = self.read_description(member(&manifest, "remoteLogSegmentMetadata"));
+        let valid = segment.filter(|segment| check_segment(segment).is_ok());
+        valid.ok_or_else(|| InvalidObject("the manifest lacks a valid remoteLogSegmentMetadata".to_owned()))
+    }
+
+    fn read_description(&self, description: &Value) -> Option<RemoteSegment> {
+        let number = |name| member(description, name).as_i64();
+        let mut epochs = Vec::new();
+        for (epoch, start) in member(description, "segmentLeaderEpochs").as_object()? {
+            epochs.push(EpochEntry { epoch: LeaderEpoch(epoch.parse().ok()?), start_offset: Offset(start.as_i64()?) });
+        }
+        epochs.compact_sort_by_key(|entry| entry.epoch);
+        let [.., transactions] = &self.indexes;
+        Some(RemoteSegment {
+            id: Uuid::parse(member(member(description, "remoteLogSegmentId"), "id").as_str()?)?,
+            start: Offset(number("startOffset")?),
+            end: Offset(number("endOffset")?).plus(1),
+            max_timestamp: Timestamp(number("maxTimestampMs")?),
+            broker: NodeId(number("brokerId")?.try_into().ok()?),
+            event_time: Timestamp(number("eventTimestampMs")?),
+            epochs,
+            bytes: self.log_bytes,
+            custom_metadata: None,
+            state: SegmentState::CopyStarted,
+            has_no_aborts: transactions.is_none(),
+        })
+    }
+
     /// Size of the segment.
     #[must_use]
     pub fn log_bytes(&self) -> u64 {
@@ -225,7 +263,7 @@ impl Manifest {
     }
 }
 
-/// The plugin writes this member for people and tools, and never reads it.
+/// The plugin writes this member too, and never reads it. A rebuild of the list does.
 fn describe(topic: &str, partition: PartitionKey, segment: &RemoteSegment) -> String {
     let epochs: Vec<_> = segment.epochs.iter().map(|it| format!(r#""{}":{}"#, it.epoch, it.start_offset)).collect();
     format!(

@@ -5,6 +5,7 @@
 //! plugin, so Kafka can share a cluster and a bucket with us.
 
 pub mod aborts;
+pub mod audit;
 mod chunks;
 pub mod expiry;
 #[cfg(test)]

@@ -219,12 +219,13 @@ impl Catalog {
                 Arc::new(settings)
             }
             (overrides, _) if *topic.name == *METADATA_TOPIC => {
-                // An empty policy turns retention and compaction off. A record is needed as long as its segment is.
+                // A record is needed as long as its segment is, so neither compaction nor retention applies.
                 let overrides = overrides.cloned().unwrap_or_default();
                 let mut applied = TopicOverrides::clone(&overrides);
-                applied.insert("cleanup.policy".to_owned(), String::new());
+                applied.insert("cleanup.policy".to_owned(), "delete".to_owned());
                 let mut settings = TopicSettings::new(Arc::new(applied), &self.broker);
                 settings.overrides = overrides;
+                settings.log.retention.deletes = false;
                 // A loss of power must not undo the record of a copy whose local segment is gone.
                 settings.log.flush_messages = 1;
                 Arc::new(settings)

@@ -83,7 +83,7 @@ enum Command {
     Records(delete_records::Records),
     /// Check, grow and change a cluster, move its replicas, or run one on this machine.
     Cluster(cluster::Cluster),
-    /// Verify the remote segments of tiered storage.
+    /// Verify the remote segments of tiered storage, or rebuild their list.
     Tiered(tiered::Tiered),
     /// Serve the web console for a cluster of Corelane or Apache Kafka.
     ///

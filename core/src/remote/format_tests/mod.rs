@@ -106,6 +106,17 @@ fn with_chunks(log_bytes: u64, chunk_bytes: u64, table: &[u8]) -> Vec<u8> {
 }
 
 #[test]
+fn a_manifest_of_the_plugin_or_of_ours_describes_its_segment() {
+    for name in UPLOADS {
+        let Upload { segment, indexes, manifest_object, .. } = upload(name);
+        let expected = RemoteSegment { custom_metadata: None, ..segment };
+        for json in [manifest_object, Manifest::build("orders", partition(), &expected, &indexes).1] {
+            assert_eq!(Manifest::parse(&json).unwrap().segment(&json).as_ref(), Ok(&expected), "{name}");
+        }
+    }
+}
+
+#[test]
 fn records_are_those_of_kafka() {
     let vectors = vectors();
     for name in UPLOADS {

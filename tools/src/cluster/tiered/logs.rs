@@ -1,39 +1,36 @@
-//! Finds the offsets of a tiered log that are neither on its leader nor in a remote segment.
+//! Asks the leader of a tiered log for its offsets and its leader epochs.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::sync::Arc;
 
 use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::{LeaderEpoch, NodeId, Offset};
-use corelane_core::compact::CompactSort;
+use corelane_core::compact::{CompactCollect, CompactSort};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::OffsetForLeaderEpochRequest;
 use corelane_core::protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use corelane_core::remote::history::RemoteHistory;
-use corelane_core::remote::segment::SegmentState;
+use corelane_core::record::{Batch, Batches};
+use corelane_core::remote::segment::RemoteSegment;
 use corelane_core::replication::PartitionKey;
 
+use super::segments::fetch;
+use super::view::LeaderView;
 use crate::cluster::settings;
 use crate::support::admin::{Admin, EARLIEST, TopicPartition};
 use crate::support::failure::Failure;
 
-const EARLIEST_LOCAL: i64 = -4;
-const TIERED: &str = "remote.storage.enable";
+pub(crate) const EARLIEST_LOCAL: i64 = -4;
+pub(crate) const TIERED: &str = "remote.storage.enable";
 
 /// A partition of a topic with `remote.storage.enable=true`.
 pub struct TieredLog {
     pub topic: String,
     pub key: PartitionKey,
+    pub leader_epoch: LeaderEpoch,
     leader: NodeId,
     local_start: Result<Offset, String>,
-}
-
-/// The part of a log before its local start.
-pub struct Coverage {
-    pub log_start: Offset,
-    pub gaps: Vec<Range<Offset>>,
 }
 
 impl TieredLog {
@@ -58,7 +55,13 @@ impl TieredLog {
             for partition in &topic.partitions {
                 let key = PartitionKey { topic: topic.topic_id, index: partition.partition_index };
                 let local_start = Err("it was not asked".to_owned());
-                logs.push(Self { topic: name.to_owned(), key, leader: partition.leader_id, local_start });
+                logs.push(Self {
+                    topic: name.to_owned(),
+                    key,
+                    leader_epoch: partition.leader_epoch,
+                    leader: partition.leader_id,
+                    local_start,
+                });
             }
         }
         logs.compact_sort_by(|a, b| (&a.topic, a.key.index).cmp(&(&b.topic, b.key.index)));
@@ -67,34 +70,39 @@ impl TieredLog {
 
     /// Asks the leader for the first offset on its disk.
     pub fn note_local_start(&mut self, admin: &mut Admin) {
-        self.local_start = offset(admin, &self.topic, self.key, EARLIEST_LOCAL);
+        self.local_start = offset(admin, &self.partition(), EARLIEST_LOCAL);
     }
 
-    /// Compares the log with `history`, which must have been read after [`Self::note_local_start`].
+    /// The log, for a comparison with `copies`. They must have been read after [`Self::note_local_start`].
     ///
     /// The order keeps a running cluster from showing false gaps: the local start rises after a copy's record, and the
     /// log start before a deletion's record.
     ///
     /// # Errors
     /// The leader does not answer. The text says why.
-    pub fn coverage(&self, admin: &mut Admin, history: &RemoteHistory) -> Result<Coverage, String> {
+    pub fn view(&self, admin: &mut Admin, copies: &[Arc<RemoteSegment>]) -> Result<LeaderView, String> {
         let local_start = self.local_start.clone()?;
         let mut epoch_ends = BTreeMap::new();
-        let mut copied = Vec::new();
-        for segment in history.segments().filter(|segment| segment.state == SegmentState::CopyFinished) {
-            let ends = segment.epochs.iter().skip(1).map(|next| next.start_offset).chain([segment.end]);
-            for (entry, end) in segment.epochs.iter().zip(ends) {
-                // After an unclean election, a segment can have records that the log no longer has.
-                let epoch_end = match epoch_ends.get(&entry.epoch) {
-                    Some(known) => *known,
-                    None => self.epoch_end(admin, entry.epoch)?,
-                };
-                epoch_ends.insert(entry.epoch, epoch_end);
-                copied.push(entry.start_offset.max(segment.start)..end.min(epoch_end));
-            }
+        for epoch in copies.iter().flat_map(|copy| &copy.epochs).map(|entry| entry.epoch).collect_set() {
+            epoch_ends.insert(epoch, self.epoch_end(admin, epoch)?);
         }
-        let log_start = offset(admin, &self.topic, self.key, EARLIEST)?;
-        Ok(Coverage { log_start, gaps: gaps(log_start..local_start, copied) })
+        let log_start = offset(admin, &self.partition(), EARLIEST)?;
+        Ok(LeaderView { log_start, local_start, epoch_ends })
+    }
+
+    /// The leader's batch that ends with `offset`.
+    ///
+    /// # Errors
+    /// It serves none there.
+    pub fn batch_to(&self, admin: &mut Admin, offset: Offset) -> Result<Option<Batch>, String> {
+        let batches = fetch(admin, self.leader, &self.partition(), offset).map_err(|failure| failure.to_string())?;
+        let first = Batches::stored(batches).next().and_then(Result::ok);
+        let first = first.ok_or_else(|| format!("its leader does not serve offset {offset}"))?;
+        Ok((first.header().last_offset() == offset).then_some(first))
+    }
+
+    fn partition(&self) -> TopicPartition {
+        TopicPartition::new(&self.topic, self.key.index.0)
     }
 
     /// The end of an epoch in the leader's log, or 0 if that has no such epoch.
@@ -112,47 +120,11 @@ impl TieredLog {
     }
 }
 
-fn offset(admin: &mut Admin, topic: &str, key: PartitionKey, time: i64) -> Result<Offset, String> {
+/// The leader's answer to ListOffsets, or the reason why there is none.
+pub(crate) fn offset(admin: &mut Admin, partition: &TopicPartition, time: i64) -> Result<Offset, String> {
     let mut wanted = BTreeMap::new();
-    wanted.insert(TopicPartition::new(topic, key.index.0), time);
+    wanted.insert(partition.clone(), time);
     let found = admin.list_offsets(&wanted).map_err(|failure| failure.to_string())?.into_values().next();
     let found = found.transpose().map_err(|code: ErrorCode| code.to_string())?;
     found.and_then(|found| found.offset).ok_or_else(|| "the leader's response has no offset".to_owned())
-}
-
-/// The parts of `needed` outside all of `copied`.
-fn gaps(needed: Range<Offset>, mut copied: Vec<Range<Offset>>) -> Vec<Range<Offset>> {
-    copied.retain(|range| !range.is_empty() && range.start < needed.end);
-    copied.compact_sort_by_key(|range| range.start);
-    let mut gaps = Vec::new();
-    let mut next = needed.start;
-    for range in copied.into_iter().chain(std::iter::once(needed.end..needed.end)) {
-        if next < range.start {
-            gaps.push(next..range.start);
-        }
-        next = next.max(range.end);
-    }
-    gaps
-}
-
-#[cfg(test)]
-mod tests {
-    use corelane_core::test_support::Random;
-
-    use super::*;
-
-    #[test]
-    fn the_gaps_are_the_needed_offsets_without_a_copy() {
-        for seed in 0..500 {
-            let mut random = Random::new(seed);
-            let mut range = || Offset(random.below(30) as i64)..Offset(random.below(30) as i64);
-            let needed = range();
-            let copied = Vec::from_iter((0..seed % 6).map(|_| range()));
-            let found = gaps(needed.clone(), copied.clone());
-            for offset in (0..30).map(Offset) {
-                let is_gap = needed.contains(&offset) && !copied.iter().any(|range| range.contains(&offset));
-                assert_eq!(found.iter().any(|gap| gap.contains(&offset)), is_gap, "{seed}");
-            }
-        }
-    }
 }

@@ -2,6 +2,9 @@
 
 mod logs;
 mod segments;
+mod view;
 
-pub use logs::{Coverage, TieredLog};
-pub use segments::{RemotePartition, RemoteSegments};
+pub use logs::TieredLog;
+pub(crate) use logs::{EARLIEST_LOCAL, TIERED, offset};
+pub use segments::{RemotePartition, RemoteSegments, finished};
+pub use view::{Choice, LeaderView};

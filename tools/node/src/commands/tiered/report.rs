@@ -11,7 +11,7 @@ use corelane_tools::support::output::{counted, line, print_json};
 use serde::Serialize;
 
 /// The exit status if records are lost or cannot be read, as in `corelane cluster verify`.
-const DAMAGED: u8 = 3;
+pub(super) const DAMAGED: u8 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -19,6 +19,7 @@ pub(super) enum Kind {
     Missing,
     WrongSize,
     Unreadable,
+    Corrupt,
     Unverified,
     Orphan,
     Leftover,
@@ -31,6 +32,7 @@ impl Kind {
             Self::Missing => "missing",
             Self::WrongSize => "wrong_size",
             Self::Unreadable => "unreadable",
+            Self::Corrupt => "corrupt",
             Self::Unverified => "unverified",
             Self::Orphan => "orphan",
             Self::Leftover => "leftover",
@@ -44,7 +46,7 @@ impl Serialize for Kind {
     }
 }
 
-const DAMAGE: &[Kind] = &[Kind::Gap, Kind::Missing, Kind::WrongSize, Kind::Unreadable];
+const DAMAGE: &[Kind] = &[Kind::Gap, Kind::Missing, Kind::WrongSize, Kind::Unreadable, Kind::Corrupt];
 
 #[derive(Debug, Serialize)]
 pub(super) struct Finding {
@@ -119,6 +121,9 @@ impl Report {
             line("Check that the settings name the brokers' store and key prefix. If so, restore those objects.")?;
         }
         let gaps = self.count(&[Kind::Gap]);
+        if gaps > 0 {
+            line("If the store still has the segments of a gap, `corelane tiered rebuild` lists them again.")?;
+        }
         line(format!(
             "{}, {}: {}, {} missing or damaged, {} not verified, {}, {}",
             counted(self.partitions, "tiered partition"),

@@ -31,6 +31,7 @@ pub(super) const SUSPECT_BYTES: u64 = 80;
 pub(super) struct Rules {
     pub(super) compacts: bool,
     pub(super) deletes: bool,
+    pub(super) is_tiered: bool,
     pub(super) suspects_max: usize,
 }
 

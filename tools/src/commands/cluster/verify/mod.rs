@@ -19,6 +19,7 @@ use self::comparison::{REPLICAS_MAX, Rules, SUSPECT_BYTES, compare};
 use self::report::{Finding, Kind, Report, Verdict};
 use self::source::{Bounds, Source};
 use crate::cluster::settings;
+use crate::cluster::tiered::{EARLIEST_LOCAL, TIERED, offset};
 use crate::support::admin::{Admin, TopicPartition};
 use crate::support::failure::Failure;
 use crate::support::output::{counted, line, note};
@@ -99,14 +100,19 @@ impl VerifyArguments {
         }
         topic.partitions.compact_sort_by_key(|partition| partition.partition_index);
         let context = format!("topic {name}: DescribeConfigs for {CLEANUP_POLICY}");
-        let described = settings::of_topics(admin, Destination::Any, [name].into_iter(), &[CLEANUP_POLICY])
+        let described = settings::of_topics(admin, Destination::Any, [name].into_iter(), &[CLEANUP_POLICY, TIERED])
             .map_err(|failure| failure.during(&context))?;
         let policy = described.get(name).and_then(|settings| settings.text(CLEANUP_POLICY));
         let policy = policy.ok_or_else(|| Failure::new("the response has no value").during(&context))?.to_lowercase();
         let compacts = policy.contains("compact");
         let suspects_max = usize::try_from(self.key_memory.div_ceil(SUSPECT_BYTES)).unwrap_or(usize::MAX);
+        let tiering = described.get(name).and_then(|settings| settings.text(TIERED));
+        let is_tiered = tiering.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
         // An empty policy allows DeleteRecords.
-        Ok((topic.partitions, Rules { compacts, deletes: !compacts || policy.contains("delete"), suspects_max }))
+        Ok((
+            topic.partitions,
+            Rules { compacts, deletes: !compacts || policy.contains("delete"), is_tiered, suspects_max },
+        ))
     }
 }
 
@@ -156,7 +162,15 @@ fn verify(mut source: Source<'_>, state: MetadataResponsePartition, rules: Rules
         }
     }
     if reached.len() > 1 {
-        let (mut brokers, offsets) = await_stable(&mut source, &reached, &mut findings);
+        let (mut brokers, mut offsets) = await_stable(&mut source, &reached, &mut findings);
+        if rules.is_tiered {
+            // Each replica would download the same objects for the earlier offsets.
+            offsets.start = offset(source.admin, &source.partition, EARLIEST_LOCAL).unwrap_or_else(|error| {
+                let reason = format!("it does not tell its first local offset: {error}");
+                findings.push(Finding::unverified(state.leader_id, &reason));
+                offsets.end
+            });
+        }
         loop {
             match compare(&mut source, &brokers, offsets.clone(), rules) {
                 Ok(differences) => {

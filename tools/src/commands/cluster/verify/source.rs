@@ -14,6 +14,7 @@ use corelane_core::protocol::messages::fetch_request::{FetchPartition, FetchTopi
 use corelane_core::protocol::messages::fetch_response::PartitionData;
 
 use super::report::Finding;
+use crate::cluster::tiered::offset;
 use crate::support::admin::{Admin, LATEST, TopicPartition};
 
 /// The last version that names topics.
@@ -48,7 +49,7 @@ impl Source<'_> {
     pub(super) fn bounds(&mut self, broker: NodeId) -> Result<Bounds, Finding> {
         let since = Instant::now();
         loop {
-            let reason = match self.leader_end() {
+            let reason = match offset(self.admin, &self.partition, LATEST) {
                 Err(error) => format!("the leader does not tell the end of its log: {error}"),
                 Ok(end) => match self.fetch(broker, end, 1)? {
                     Some(data) => {
@@ -65,14 +66,6 @@ impl Source<'_> {
                 return Err(Finding::unverified(broker, &reason));
             }
         }
-    }
-
-    fn leader_end(&mut self) -> Result<Offset, String> {
-        let mut wanted = BTreeMap::new();
-        wanted.insert(self.partition.clone(), LATEST);
-        let mut found = self.admin.list_offsets(&wanted).map_err(|failure| failure.to_string())?;
-        let found = found.remove(&self.partition).transpose().map_err(|code| code.to_string())?;
-        found.and_then(|found| found.offset).ok_or_else(|| "its response has no offset".to_owned())
     }
 
     /// Returns `None` if the offset is outside the replica's log.
