@@ -88,7 +88,7 @@ pub use sasl::SaslConfig;
 pub use security::{ListenerSecurity, SecurityProtocol};
 pub use streams_groups::InvalidStreamsValue;
 pub use throttled::{ReplicaList, ReplicationRates, ThrottledReplicas};
-pub use tls::STORES;
+pub use tls::{CLUSTER_TRUST_STORE, STORES};
 pub use topic::{InvalidTopicConfig, TopicConfig, TopicOverrides, validate_topic_config, validate_topic_configs};
 pub use topic_table::TOPIC;
 pub use unchecked::{last_value, listener_names, listener_protocols};

@@ -1,5 +1,7 @@
 //! TLS settings: the stores that can change at run time, and notices for settings that no listener uses.
 
+use std::path::Path;
+
 use super::broker::{BrokerConfig, Reader};
 use super::broker_table::BROKER;
 use super::definition::{Effect, find};
@@ -7,6 +9,9 @@ use super::describe::ConfigSource;
 use super::listener::Listener;
 use super::properties::SettingSource;
 use super::security::{Given, LISTENER_PREFIX, ListenerSecurity};
+
+/// The trust store that `--cluster` and `--join` write to the first data directory.
+pub const CLUSTER_TRUST_STORE: &str = "ca.p12";
 
 /// The settings of the key store and the trust store. Kafka changes them at run time only with the prefix of a TLS
 /// listener, never for the whole broker.
@@ -30,6 +35,14 @@ pub(super) fn is_of_store(key: &str) -> bool {
 }
 
 impl BrokerConfig {
+    /// Whether a listener trusts the keys that `--cluster` and `--join` make.
+    #[must_use]
+    pub fn has_cluster_keys(&self) -> bool {
+        let store = Path::new(&self.log_dir).join(CLUSTER_TRUST_STORE);
+        let trusts = |it: &ListenerSecurity| it.set("ssl.truststore.location").map(Path::new) == Some(&store);
+        self.security.iter().any(|security| security.protocol.has_tls() && trusts(security))
+    }
+
     /// The listener with TLS whose key store or trust store a setting is about.
     #[must_use]
     pub fn listener_of_store(&self, key: &str) -> Option<usize> {

@@ -75,3 +75,18 @@ pub const REPORTED_BYTES_PER_SECOND_MAX: u64 = 1 << 34;
 
 /// Partitions in one row of a broker's traffic. With the longest names, the row still fits a string of the protocol.
 pub const TRAFFIC_ROW_PARTITIONS_MAX: usize = 100;
+
+/// Bytes of the value that asks for a key rotation.
+pub const KEY_REQUEST_BYTES_MAX: usize = 64;
+
+/// Bytes of a node's answer in a key rotation, which may hold a certificate.
+pub const KEY_ANSWER_BYTES_MAX: usize = 2 * 1024;
+
+/// Time between two steps of a key rotation.
+pub const KEY_ROTATION_STEP_MS: u64 = 100;
+
+/// Time until a node repeats a step or an answer that has failed.
+pub const KEY_RETRY_MS: u64 = 2_000;
+
+/// Time in which the other nodes leave their connections with retired keys. The quietest one has a ping in it.
+pub const KEY_RETIREMENT_MS: u64 = super::KEEPALIVE_INTERVAL_MS + 1_000;

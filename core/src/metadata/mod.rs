@@ -16,6 +16,7 @@ mod features;
 pub mod healing;
 mod history;
 mod image;
+pub mod keys;
 pub mod operations;
 mod quotas;
 mod record_codec;

@@ -17,7 +17,9 @@ mod version_1;
 
 pub use client::{PUBLIC_AUTHORITIES, TlsConnector};
 pub use parts::Parts;
-pub use renewal::{Build, Certificates, Expiry, Purpose, Renewable, STORE_LOCATIONS, expiries, renew_changed};
+pub use renewal::{
+    Build, Certificates, Expiry, Purpose, Renewable, Rotated, STORE_LOCATIONS, expiries, renew_changed, take_rotated,
+};
 pub use session::{ClientSide, Engine, ServerSide, Session, TlsError};
 pub use stores::{ReadFile, trusted};
 pub use trust::TrustStore;

@@ -29,7 +29,7 @@ use corelane_server::metrics::queries::{ClientPush, MetricsClient};
 use self::connections::Endpoint;
 use self::health::Watch;
 pub use self::panics::install_panic_hook;
-pub use self::stores::watch_stores;
+pub use self::stores::{reload_stores, watch_stores};
 pub use self::web::{PreparedWeb, Web, WebEndpoints, WebOptions};
 
 /// Serves at `address` what the shards answer, and the metrics that clients push.

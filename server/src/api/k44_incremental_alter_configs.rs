@@ -4,6 +4,7 @@ use corelane_control::controller::ConfigOperation;
 use corelane_control::controller::maintenance::FAILURE;
 use corelane_core::compact::CompactCollect;
 use corelane_core::config::LogLevelChange;
+use corelane_core::metadata::keys::ANSWER;
 use corelane_core::metadata::operations::{PREFIX, parse_node_key};
 use corelane_core::metadata::{ConfigResourceKind, healing};
 use corelane_core::protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
@@ -117,7 +118,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
 }
 
 /// Operations stop nodes and move replicas, so they also need Alter. A node needs only ClusterAction to report its
-/// failure.
+/// failure. An answer in a key rotation names an authority to trust, so only the controller listener takes it.
 fn check_operation_rights<S: ShardSys>(
     services: &Services<S>,
     request: &Request,
@@ -131,8 +132,15 @@ fn check_operation_rights<S: ShardSys>(
         return;
     }
     let access = services.security.access(request);
-    let is_report = resource.configs.iter().all(|it| matches!(parse_node_key(&it.name), Some((_, FAILURE))));
-    if is_report && access.has_cluster(Operation::CLUSTER_ACTION) {
+    let fields = || resource.configs.iter().map(|it| parse_node_key(&it.name).map(|(_, field)| field));
+    let is_report = fields().all(|field| matches!(field, Some(FAILURE | ANSWER)));
+    let is_from_node = services.shard.is_control() && !request.is_forwarded;
+    let is_set = resource.configs.iter().map(|it| it.value.is_some());
+    if fields().zip(is_set).any(|it| it == (Some(ANSWER), true))
+        && !(is_from_node && access.has_cluster(Operation::CLUSTER_ACTION))
+    {
+        *denied = Some((ErrorCode::INVALID_REQUEST, Some("only a node answers in a key rotation".into())));
+    } else if is_report && access.has_cluster(Operation::CLUSTER_ACTION) {
         *denied = None;
     } else if let Err(code) = access.cluster(Operation::ALTER) {
         *denied = Some((code, Some("this needs the rights Alter and AlterConfigs on the cluster".into())));

@@ -7,8 +7,8 @@ use std::fmt;
 
 use corelane_control::controller::maintenance::{self, Plan, REQUEST, RUN, awaiting_restart};
 use corelane_core::limits::LOGGED_PARTITIONS_MAX;
-use corelane_core::metadata::healing;
 use corelane_core::metadata::operations::{BALANCE, NodeState, Operations, RATE, STATE, parse_node_key};
+use corelane_core::metadata::{healing, keys};
 
 use crate::logging::{Printable, loggers};
 use crate::request::Request;
@@ -55,6 +55,8 @@ fn action(before: Operations<'_>, name: &str, value: Option<&str>) -> Option<Str
     }
     let action = match (name, value) {
         (BALANCE, Some(_)) => "started a balance",
+        (keys::REQUEST, Some(_)) => "started a key rotation",
+        (keys::ROTATION, None) if before.is_rotating_keys() => "cancelled the key rotation",
         (BALANCE, None) => "cancelled the balance",
         (RUN, Some(plan)) if Plan::parse(plan).version == 0 => "started a rolling restart",
         (RUN, None) if awaiting_restart(before).is_empty() => "ended the rolling restart",

@@ -122,8 +122,8 @@ impl<S: ShardSys> Cluster<S> {
         }
     }
 
-    /// Sets one setting of all brokers, and logs a failure.
-    pub(crate) async fn store_setting(&self, name: &str, value: &str) {
+    /// Sets one setting of all brokers, and logs a failure. Returns whether it is stored.
+    pub(crate) async fn store_setting(&self, name: &str, value: &str) -> bool {
         let value = Some(value.to_owned().into());
         let configs = vec![AlterableConfig { name: name.to_owned().into(), value, ..Default::default() }];
         let all = AlterConfigsResource { resource_type: ConfigResourceKind::BROKER.0, configs, ..Default::default() };
@@ -131,11 +131,12 @@ impl<S: ShardSys> Cluster<S> {
         let error_of =
             |it: &IncrementalAlterConfigsResponse| it.responses.first().map_or(ErrorCode::NONE, |it| it.error_code);
         let error = match self.requests.call(&request, CONTROLLER_TIMEOUT_MS, error_of).await {
-            Ok(response) if error_of(&response).is_none() => return,
+            Ok(response) if error_of(&response).is_none() => return true,
             Ok(response) => error_of(&response).to_string(),
             Err(error) => error.to_string(),
         };
         tracing::warn!(setting = name, error, "the controller has not stored a setting");
+        false
     }
 
     /// Triggers an immediate heartbeat when a data directory has failed, reached its floor or recovered.

@@ -35,6 +35,7 @@ use crate::shard::calls::Mail;
 use crate::shard::topology::FIRST_SHARD;
 use crate::sys::{Class, Flow};
 use crate::transport::Transport;
+use crate::transport::encrypted::HandshakeError;
 
 /// The reason why this shard no longer serves a connection.
 enum End<S: ShardSys> {
@@ -71,7 +72,7 @@ pub(crate) fn adopt<S: ShardSys>(connections: &Rc<Connections<S>>, handover: Han
         match Transport::adopt(&this.shard.sys, socket) {
             Ok(transport) => {
                 let transport = Rc::new(transport);
-                let responses = ResponseQueue::new(&this.shard, &transport);
+                let responses = ResponseQueue::new(&this.shard, &transport, origin.listener);
                 let number = this.begin(origin.listener, &responses, this.shard.sys.now());
                 if let Some(session) = session {
                     this.services.fetches.sessions.borrow_mut().adopt(session, this.shard.sys.now());
@@ -133,13 +134,14 @@ async fn begin_tls<S: ShardSys>(
     origin: Origin,
     principal: Arc<Principal>,
 ) -> Result<Arc<Principal>, End<S>> {
-    match shard.settings.tls.get(origin.listener) {
-        Some(listener) if !transport.has_tls() => Box::pin(transport.begin_tls(listener, handshakes))
-            .await
-            .map(Arc::new)
-            .map_err(|error| End::Broker(error.to_string())),
-        _ => Ok(principal),
-    }
+    let Some(listener) = shard.settings.tls.get(origin.listener) else { return Ok(principal) };
+    let principal = match transport.has_tls() {
+        true => Ok(principal),
+        false => Box::pin(transport.begin_tls(listener, handshakes)).await.map(Arc::new),
+    };
+    // A rotation may have ended during the handshake, or while the connection moved here.
+    let principal = if transport.has_retired_key(listener) { Err(HandshakeError::RetiredKey) } else { principal };
+    principal.map_err(|error| End::Broker(error.to_string()))
 }
 
 /// Performs the SASL login if the listener requires it and it has not happened yet. Returns the authenticated client,

@@ -51,7 +51,8 @@ pub(crate) struct RequestNumber(u64);
 /// The requests of one connection that wait for their responses.
 pub(crate) struct ResponseQueue<S: ShardSys> {
     pub(super) sys: S,
-    transport: Rc<Transport<S>>,
+    pub(super) transport: Rc<Transport<S>>,
+    pub(super) listener: usize,
     stages: Rc<Stages>,
     counters: Rc<Requests>,
     /// Number of the first request in `requests`.
@@ -76,11 +77,12 @@ pub(crate) struct ResponseQueue<S: ShardSys> {
 }
 
 impl<S: ShardSys> ResponseQueue<S> {
-    pub(crate) fn new(shard: &Shard<S>, transport: &Rc<Transport<S>>) -> Rc<Self> {
+    pub(crate) fn new(shard: &Shard<S>, transport: &Rc<Transport<S>>, listener: usize) -> Rc<Self> {
         let liveness = Liveness::new(shard.sys.now());
         Rc::new(Self {
             sys: shard.sys.clone(),
             transport: Rc::clone(transport),
+            listener,
             stages: Rc::clone(&shard.counters.stages),
             counters: Rc::clone(&shard.counters.requests),
             first_number: Cell::new(0),

@@ -23,7 +23,7 @@ use crate::shard::calls::Mail;
 use crate::shard::{Shard, ShardSys};
 use crate::sys::Activity;
 use crate::task_sync::{Signal, all_of};
-use crate::transport::encrypted::HandshakeQueues;
+use crate::transport::encrypted::{HandshakeError, HandshakeQueues};
 
 const LOGGER: &str = "corelane_server::shard::connections";
 
@@ -144,6 +144,19 @@ impl<S: ShardSys> Connections<S> {
         let Some(is_busy) = self.placement.measure(now, used_ns) else { return };
         for other in self.shard.all_shards().filter(|other| *other != self.shard.sys.shard()) {
             self.shard.outbox.post(other, Mail::Busy(is_busy));
+        }
+    }
+
+    /// Closes the connections whose certificates a key rotation has retired.
+    pub(crate) async fn close_untrusted(&self) {
+        let serving: Vec<Rc<ResponseQueue<S>>> = self.serving.borrow().values().cloned().collect();
+        for responses in serving {
+            let listener = self.shard.settings.tls.get(responses.listener);
+            if listener.is_some_and(|listener| responses.transport.has_retired_key(listener)) {
+                tracing::info!(target: LOGGER, "connection closed: {}", HandshakeError::RetiredKey);
+                responses.close();
+            }
+            self.shard.sys.pace().await;
         }
     }
 

@@ -16,6 +16,7 @@ mod admin_queue;
 pub(crate) mod decisions;
 mod drains;
 mod healing;
+mod keys;
 mod maintenance;
 mod operations;
 pub(crate) mod pacing;

@@ -39,6 +39,9 @@ impl<S: ShardSys> Controller<S> {
             self.shard.sys.spawn("maintenance", Rc::clone(self).maintain());
             self.shard.sys.spawn("self-healing", Rc::clone(self).heal());
         }
+        if self.shard.settings.config.has_cluster_keys() {
+            self.shard.sys.spawn("key rotations", Rc::clone(self).rotate_keys());
+        }
         if self.shard.can_balance() {
             self.shard.sys.spawn("balance and removals", Rc::clone(self).operate());
         }

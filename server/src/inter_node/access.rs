@@ -79,6 +79,11 @@ impl NodeAccess {
         self.tls.is_some() || self.credentials.is_some()
     }
 
+    /// How often key rotations have changed its stores.
+    pub(crate) fn rotations(&self) -> u64 {
+        self.tls.as_ref().map_or(0, |connector| connector.stores().rotations())
+    }
+
     /// Performs the TLS handshake on a new connection to `host`, if TLS is configured.
     pub(crate) async fn begin_tls<S: Sys>(
         &self,

@@ -21,7 +21,7 @@ use corelane_core::limits::{
 use corelane_core::protocol::messages::{ApiVersionsRequest, RequestHeader, ResponseHeader};
 use corelane_core::protocol::wire::{DecodeError, EncodeError, Frame, Reader, Writer, next_frame};
 use corelane_core::protocol::{KafkaString, Message, Request};
-use corelane_core::security::client::{Credentials, HANDSHAKE_VERSION, Login, LoginStep};
+use corelane_core::security::client::{HANDSHAKE_VERSION, Login, LoginStep};
 
 use super::access::{NodeAccess, Secured};
 use crate::sys::{Class, Sys};
@@ -52,10 +52,12 @@ pub(crate) struct Channel<S: Sys> {
     sys: S,
     connection: S::Connection,
     tls: Option<Box<Secured>>,
-    /// The SASL credentials, if a login is required.
-    credentials: Option<Arc<Credentials>>,
+    access: NodeAccess,
+    /// The count of [`NodeAccess::rotations`] before the handshake.
+    rotations: u64,
     /// The other node's host, which its Kerberos principal names.
     host: Box<str>,
+    port: u16,
     /// When the next login is due, if the session has an end.
     renewal_at: Option<Monotonic>,
     client_id: KafkaString,
@@ -131,10 +133,12 @@ impl<S: Sys> Channel<S> {
         let connection = connect_to_any(sys, sys.resolve(host.to_owned(), port).await?).await?;
         let mut channel = Self {
             sys: sys.clone(),
+            rotations: access.rotations(),
             tls: access.begin_tls(sys, &connection, host).await?,
             connection,
-            credentials: access.credentials.clone(),
+            access: access.clone(),
             host: host.into(),
+            port,
             renewal_at: None,
             client_id,
             next_correlation_id: 0,
@@ -156,9 +160,34 @@ impl<S: Sys> Channel<S> {
         self.client_id = client_id;
     }
 
+    fn has_old_keys(&self) -> bool {
+        self.rotations != self.access.rotations()
+    }
+
+    /// Connects again after a key rotation, before the other node closes this connection. Logs in again if that is due.
+    async fn renew(&mut self) -> io::Result<()> {
+        if self.has_old_keys() {
+            return Box::pin(self.reopen()).await;
+        }
+        if self.renewal_at.is_some_and(|at| at <= self.sys.now()) {
+            self.log_in().await?;
+        }
+        Ok(())
+    }
+
+    async fn reopen(&mut self) -> io::Result<()> {
+        let mut new = Self::open(&self.sys, &self.host, self.port, self.client_id.clone(), &self.access).await?;
+        // The node may have restarted with another program.
+        if !self.versions.is_empty() {
+            new.negotiate().await?;
+        }
+        *self = Self { progress: self.progress.take(), ..new };
+        Ok(())
+    }
+
     /// Logs in by SASL, if there are credentials.
     async fn log_in(&mut self) -> io::Result<()> {
-        let Some(credentials) = &self.credentials else { return Ok(()) };
+        let Some(credentials) = &self.access.credentials else { return Ok(()) };
         let refused = |why| io::Error::new(io::ErrorKind::PermissionDenied, why);
         let nonce = u128::from(self.sys.random()) << 64 | u128::from(self.sys.random());
         let mut login = Login::new(Arc::clone(credentials), nonce);
@@ -210,9 +239,7 @@ impl<S: Sys> Channel<S> {
     /// Sends a request after a pause, and waits for its answer. Fails at once if the node closes the connection during
     /// the pause.
     pub(crate) async fn ping_after(&mut self, pause: impl Future<Output = ()>) -> io::Result<()> {
-        if self.renewal_at.is_some_and(|at| at <= self.sys.now()) {
-            self.log_in().await?;
-        }
+        self.renew().await?;
         let correlation_id = self.take_correlation_id();
         let mut received = std::mem::take(&mut self.received);
         // A receive cannot be cancelled, so the one that would notice the close also takes the answer.
@@ -224,7 +251,7 @@ impl<S: Sys> Channel<S> {
         answer.await.map(drop)
     }
 
-    /// Sends requests that get no response, until the next login is due. `next` is called again once its last request
+    /// Sends requests that get no response, until the next login or key is due. `next` is called again once its last request
     /// is in the socket.
     ///
     /// # Errors
@@ -239,7 +266,7 @@ impl<S: Sys> Channel<S> {
         let sending = async {
             loop {
                 let request = next().await;
-                if self.renewal_at.is_some_and(|at| at <= self.sys.now()) {
+                if self.has_old_keys() || self.renewal_at.is_some_and(|at| at <= self.sys.now()) {
                     return Ok(());
                 }
                 within(&self.sys, timeout_ms, self.send(correlation_id, version, &request)).await?;
@@ -273,9 +300,7 @@ impl<S: Sys> Channel<S> {
 
     /// The same, but returns the body of the answer.
     pub(crate) async fn call_without_decoding<R: Request>(&mut self, version: i16, request: &R) -> io::Result<Reader> {
-        if self.renewal_at.is_some_and(|at| at <= self.sys.now()) {
-            self.log_in().await?;
-        }
+        self.renew().await?;
         self.exchange(version, request).await
     }
 

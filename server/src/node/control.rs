@@ -46,6 +46,8 @@ pub(super) async fn join<S: ShardSys>(
         process.get_or_insert(incarnation.id);
         start_controller(connections, incarnation, listeners).await?;
     }
+    // A new node may have to trust further keys before it can serve.
+    super::keys::watch(connections, process);
     // A broker that decides alone registers first.
     if !(config.is_broker && shard.decides_alone()) {
         quorum.start_publishing();

@@ -21,6 +21,7 @@ mod cold_code;
 mod control;
 mod data_directory;
 mod disk_space;
+pub mod keys;
 mod listeners;
 mod load_file;
 pub(crate) mod log_stats;

@@ -71,7 +71,7 @@ async fn await_turn<S: ShardSys>(services: Rc<Services<S>>, check: &'static Chec
         }
         if may_stop() {
             let plan = Plan::of(control.quorum.committed().operations()).unwrap_or_default();
-            match verdict(shard, check(&plan)).await {
+            match receive(shard, check(&plan)).await.unwrap_or(Err(CheckError::NoThread)) {
                 Ok(()) if may_stop() => {
                     tracing::info!("stopping for a rolling restart");
                     return IS_GRANTED.store(true, Ordering::Relaxed);
@@ -88,12 +88,13 @@ async fn await_turn<S: ShardSys>(services: Rc<Services<S>>, check: &'static Chec
     }
 }
 
-async fn verdict<S: ShardSys>(shard: &Shard<S>, receiver: Receiver<Result<(), CheckError>>) -> Result<(), CheckError> {
+/// Waits for the result of another thread. `None` if that has ended without one.
+pub(super) async fn receive<S: ShardSys, T>(shard: &Shard<S>, receiver: Receiver<T>) -> Option<T> {
     loop {
         shard.sys.sleep_until(shard.sys.now().plus_ms(MAINTENANCE_STEP_MS)).await;
         match receiver.try_recv() {
-            Ok(verdict) => return verdict,
-            Err(TryRecvError::Disconnected) => return Err(CheckError::NoThread),
+            Ok(result) => return Some(result),
+            Err(TryRecvError::Disconnected) => return None,
             Err(TryRecvError::Empty) => {}
         }
     }

@@ -150,6 +150,7 @@ pub(super) fn serve<S: ShardSys>(
         RecordTimes(RecordTimes(records)) => next_record_times(shard, records).await,
         RecentRates(_) => shard.counters.rates(&shard.sys),
         PartitionTraffic(_) => cluster::load::traffic_of_shard(shard).await,
+        CloseUntrusted(_) => connections.close_untrusted().await,
         MeasureUsage(_) => Box::new(node_report::usage(services, connections.count()).await),
         FirstStoreFailure(_) => remote_report::first_failure(shard),
         RemoteReadsFail(_) => remote_report::are_reads_failing(shard),

@@ -57,12 +57,14 @@ pub(crate) fn without_rates<S: ShardSys>(shard: &Shard<S>, spaces: &[Option<Disk
         is_renewal_refused: expiry.is_renewal_refused,
     });
     let progress = catalog.start.plan_progress.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let mut operations = Operations { progress, ..Operations::of(&catalog.image) };
+    operations.old_keys.take_if(|_| !catalog.broker.has_cluster_keys());
     NodeReport {
         node_id: catalog.broker.node_id,
         version: program_version().to_owned(),
         disks: disks.collect(),
         certificates: certificates.collect(),
-        operations: Operations { progress, ..Operations::of(&catalog.image) },
+        operations,
         ignoring_queue_settings: queues::ignored(&catalog.image, catalog.broker.node_id).unwrap_or_default().0,
         ..NodeReport::default()
     }

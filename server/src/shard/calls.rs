@@ -329,6 +329,8 @@ calls! { <File>
     RecentRates -> Rates;
     /// Returns the recent traffic of the partitions that the shard has served.
     PartitionTraffic -> Vec<(PartitionKey, Traffic)>;
+    /// Closes the connections whose certificates a key rotation has retired.
+    CloseUntrusted -> ();
     /// Returns how close the shard is to its limits.
     MeasureUsage -> Box<Usage>;
     /// Whether the shard cannot read the remote store, or the list of remote segments.

@@ -59,6 +59,11 @@ impl TlsListener {
         self.stores.config()
     }
 
+    /// Its certificates, once a key rotation has retired some that it trusted.
+    pub(crate) fn trust_after_retirement(&self) -> Option<Arc<Certificates>> {
+        self.stores.after_retirement()
+    }
+
     /// The principal of a client, by its certificate or anonymous. After an error, the connection must be closed.
     pub(crate) fn principal(&self, session: &Session) -> Result<Principal, PrincipalError> {
         let (Some(rules), Some(certificate)) = (&self.names, session.peer_certificates().first()) else {

@@ -34,6 +34,8 @@ pub(crate) enum HandshakeError {
     Io(#[source] io::Error),
     #[error("TLS handshake: not complete after {} ms", TLS_HANDSHAKE_MS_MAX)]
     TimedOut,
+    #[error("a key rotation has retired the authority of the client's certificate")]
+    RetiredKey,
     /// The client's certificate maps to no principal.
     #[error(transparent)]
     Principal(PrincipalError),
@@ -83,6 +85,12 @@ impl<E: Engine> Encrypted<E> {
         RefMut::map(self.session.borrow_mut(), |session| {
             session.as_deref_mut().expect("a connection is not used here once it has moved")
         })
+    }
+
+    /// The peer's certificates. There are none once the connection has moved.
+    pub(super) fn peer_chain(&self) -> Vec<Vec<u8>> {
+        let session = self.session.borrow();
+        session.iter().flat_map(|it| it.peer_certificates()).map(|certificate| certificate.to_vec()).collect()
     }
 
     /// Takes the session out, including received bytes that are not decrypted yet.

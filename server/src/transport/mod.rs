@@ -66,6 +66,13 @@ impl<S: Sys> Transport<S> {
         principal.map_err(HandshakeError::Principal)
     }
 
+    /// Whether a key rotation has retired the authority of the client's certificate.
+    pub(crate) fn has_retired_key(&self, listener: &TlsListener) -> bool {
+        let Some((tls, trust)) = self.tls.get().zip(listener.trust_after_retirement()) else { return false };
+        let chain = tls.peer_chain();
+        !chain.is_empty() && !trust.accepts(&chain, self.sys.wall())
+    }
+
     /// As [`Sys::receive`](crate::sys::Sys::receive).
     pub(crate) async fn receive(&self, buffer: BytesMut, missing_bytes: usize) -> (io::Result<usize>, BytesMut) {
         match self.tls.get() {

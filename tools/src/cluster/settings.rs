@@ -18,6 +18,7 @@ use crate::support::failure::Failure;
 const OF_TOPIC: i8 = 1;
 /// The sources of a value that is set on one broker: at run time, and at its start.
 const OF_BROKER: [i8; 2] = [2, 4];
+const DEFAULT: i8 = 5;
 
 /// The described settings of one resource.
 #[derive(Default)]
@@ -35,6 +36,11 @@ impl Settings {
 
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|setting| setting.name.as_str())
+    }
+
+    /// The names of the settings that have no default value here.
+    pub(crate) fn explicit_names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().filter(|setting| setting.config_source != DEFAULT).map(|setting| setting.name.as_str())
     }
 
     pub fn text(&self, name: &str) -> Option<&str> {
@@ -74,6 +80,10 @@ fn describe_one(admin: &mut Admin, to: Destination, broker: &str, keys: Option<&
 /// Asks the broker itself.
 pub(crate) fn of_broker(admin: &mut Admin, id: NodeId, keys: &[&str]) -> Result<Settings, Failure> {
     describe_one(admin, Destination::Node(id), &id.to_string(), Some(keys))
+}
+
+pub(crate) fn all_of_broker(admin: &mut Admin, id: NodeId) -> Result<Settings, Failure> {
+    describe_one(admin, Destination::Node(id), &id.to_string(), None)
 }
 
 /// All settings of the only node that `admin` is connected to.

@@ -18,6 +18,7 @@ mod elections;
 mod features;
 mod floor;
 mod heartbeats;
+pub mod keys;
 mod known_logs;
 pub mod log_reports;
 pub mod maintenance;

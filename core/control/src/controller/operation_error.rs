@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use corelane_core::base::{NodeId, PartitionIndex};
-use corelane_core::limits::{BALANCE_ID_BYTES_MAX, CONFIG_TEXT_BYTES_MAX};
+use corelane_core::limits::{BALANCE_ID_BYTES_MAX, CONFIG_TEXT_BYTES_MAX, KEY_REQUEST_BYTES_MAX};
+use corelane_core::metadata::keys::{NO_KEYS, REQUEST};
 use corelane_core::metadata::operations::{BALANCE, RATE, UNKNOWN_NAME};
 use corelane_core::protocol::{ApiError, ErrorCode};
 
@@ -22,6 +23,14 @@ pub(super) enum OperationError {
     SingleNode(NodeId),
     #[error("voter {0} {IS_OLDER}, or has never started; upgrade all voters first")]
     OlderVoter(NodeId),
+
+    // Key rotations.
+    #[error("{NO_KEYS}, so there is nothing to rotate")]
+    NoKeys,
+    #[error("{REQUEST} must be an id of 1 to {KEY_REQUEST_BYTES_MAX} bytes")]
+    InvalidKeyRequest,
+    #[error("this is no answer to the present phase of a key rotation")]
+    OtherPhase,
 
     // Balances and removals.
     #[error("{RATE} must be a positive number of bytes a second")]

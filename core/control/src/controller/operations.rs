@@ -5,18 +5,19 @@ use std::sync::Arc;
 use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::config::BrokerConfig;
 use corelane_core::limits::{BALANCE_ID_BYTES_MAX, METADATA_CHANGE_RECORDS_MAX};
+use corelane_core::metadata::keys::{ANSWER, REQUEST};
 use corelane_core::metadata::operations::{BALANCE, EXCLUDED, NodeState, PREFIX, RATE, STATE, parse_node_key};
 use corelane_core::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, MetadataRecord, healing, quoted};
 use corelane_core::protocol::ApiError;
 use corelane_core::protocol::records::ConfigRecord;
 
 use super::changes::Changes;
-use super::maintenance;
 use super::mover::{check_racks, partitions, votes};
 use super::operation_error::OperationError;
 use super::partition_change::without;
 use super::reassignment::{is_moving, revert};
 use super::requests::Context;
+use super::{keys, maintenance};
 use crate::quorum::Member;
 
 pub(super) fn is_operation(resource: &ConfigResource, name: &str) -> bool {
@@ -24,8 +25,15 @@ pub(super) fn is_operation(resource: &ConfigResource, name: &str) -> bool {
 }
 
 /// Checks a client's change of one setting. `None` deletes it.
-pub(super) fn check_change(image: &MetadataImage, name: &str, value: Option<&str>) -> Result<(), OperationError> {
+pub(super) fn check_change(
+    image: &MetadataImage,
+    config: &BrokerConfig,
+    name: &str,
+    value: Option<&str>,
+) -> Result<(), OperationError> {
     match (parse_node_key(name), value) {
+        (None, Some(id)) if name == REQUEST => keys::check_request(config, id),
+        (Some((_, ANSWER)), Some(answer)) => keys::check_answer(image, answer),
         (Some((id, STATE)), Some(value)) if value == NodeState::Leaving.name() => check_removal(image, id),
         (None, Some(id)) if name == BALANCE => check_balance(image, id),
         (None, Some(topics)) if name == EXCLUDED => check_exclusions(image, topics),

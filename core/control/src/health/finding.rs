@@ -80,6 +80,7 @@ kinds! {
     BrokerCordoned "broker_cordoned" Warning,
     CertificateExpires "certificate_expires" Warning,
     CertificateRefused "certificate_refused" Warning,
+    OldKeys "old_keys" Warning,
     FewVoters "few_voters" Warning,
     SingleReplica "single_replica" Warning,
     ReplicasShareRack "replicas_share_rack" Warning,

@@ -10,6 +10,7 @@ mod facts;
 mod finding;
 mod json;
 pub mod load_rows;
+mod old_keys;
 mod partitions;
 mod plan_progress;
 mod queue_wait;

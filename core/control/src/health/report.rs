@@ -12,7 +12,7 @@ use corelane_core::protocol::messages::DescribeConfigsResponse;
 use serde_json::Value;
 
 use super::json::{Json, json_struct};
-use super::{PlanProgress, Usage};
+use super::{PlanProgress, Usage, old_keys};
 use crate::controller::maintenance::{FAILURE, Plan, awaiting_restart};
 
 /// DescribeConfigs returns the report as this setting of the node, if the request names it.
@@ -90,6 +90,8 @@ json_struct! {
         healing: Option<String>,
         /// Why self-healing leaves replicas missing.
         healing_obstacle: Option<String>,
+        /// Why keys that should be retired still open the cluster.
+        old_keys: Option<String>,
     }
 }
 
@@ -188,11 +190,13 @@ impl Operations {
     #[must_use]
     pub fn of(image: &MetadataImage) -> Self {
         let operations = image.operations();
+        let removed = removed_nodes(image);
         let ignored = image.ignores_healing().then_some(healing::IGNORED);
         Self {
             maintenance: operations.nodes_in(NodeState::Maintenance),
             leaving: operations.nodes_in(NodeState::Leaving),
-            removed: removed_nodes(image),
+            old_keys: old_keys::cause(image, &removed),
+            removed,
             failed_restart: FailedRestart::of(image),
             awaiting_restart: awaiting_restart(operations),
             is_balancing: operations.is_balancing(),

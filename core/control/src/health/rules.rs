@@ -10,7 +10,7 @@ use corelane_core::limits::{CERTIFICATE_WARNING_DAYS, DISK_WARNING_PERCENT};
 use super::finding::{counted, named, size};
 use super::{
     Broker, BrokerState, Certificate, Disk, Facts, FailedRestart, Finding, Kind, Operations, Quorum, Severity, absence,
-    blocked, clocks, partitions, remote,
+    blocked, clocks, old_keys, partitions, remote,
 };
 
 /// The smallest quorum that survives the loss of a voter.
@@ -308,6 +308,7 @@ fn add_operations(operations: &Operations, found: &mut Vec<Finding>) {
         let cause = &format!("An operator has asked for its removal.{progress}");
         found.push(Finding::new(Kind::Leaving, &[id], &title, cause, watch, &command));
     }
+    found.extend(operations.old_keys.as_deref().map(old_keys::finding));
     found.extend(operations.failed_restart.as_ref().map(of_failed_restart));
     if let ids @ [_, ..] = &operations.awaiting_restart[..] {
         let cause =

@@ -11,6 +11,9 @@ pub(super) use public_key::ELLIPTIC_CURVE;
 pub use public_key::{KeyKind, PublicKey};
 pub use version_1::Version1;
 
+/// The common name of the authorities that `--cluster` and a key rotation make begins so.
+pub const CLUSTER_AUTHORITY: &str = "Corelane cluster CA";
+
 /// The types that Java writes by name in a subject; all others are numbers.
 const NAMED_TYPES: &[(&[u8], &str)] = &[
     (&[0x55, 4, 3], "CN"),

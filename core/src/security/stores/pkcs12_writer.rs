@@ -56,11 +56,15 @@ pub fn write_key_store(name: &str, key: &[u8], chain: &[&[u8]], password: &str, 
     store(&bags, password, random)
 }
 
-/// A trust store of one certificate.
+/// A trust store. Java needs a name for each certificate, so those after the first get a number.
 #[must_use]
-pub fn write_trust_store(name: &str, certificate: &[u8], password: &str, random: &StoreRandom) -> Vec<u8> {
-    let trusted = attribute(TRUSTED_KEY_USAGE, &identifier(&[ANY_EXTENDED_KEY_USAGE]));
-    store(&[certificate_bag(certificate, &[friendly_name(name), trusted])], password, random)
+pub fn write_trust_store(name: &str, certificates: &[Vec<u8>], password: &str, random: &StoreRandom) -> Vec<u8> {
+    let bags = certificates.iter().enumerate().map(|(nth, certificate)| {
+        let name = if nth == 0 { name.to_owned() } else { format!("{name}-{nth}") };
+        let trusted = attribute(TRUSTED_KEY_USAGE, &identifier(&[ANY_EXTENDED_KEY_USAGE]));
+        certificate_bag(certificate, &[friendly_name(&name), trusted])
+    });
+    store(&Vec::from_iter(bags), password, random)
 }
 
 fn store(bags: &[Vec<u8>], password: &str, random: &StoreRandom) -> Vec<u8> {
@@ -136,7 +140,8 @@ mod tests {
         assert_eq!((entry.key, entry.chain), (PrivateKey::Pkcs8(key), vec![own.clone(), issuer]));
         assert!(read_key_store(&written, Some("Secret"), None).unwrap_err().to_string().contains("password is wrong"));
 
-        let written = write_trust_store("ca", &own, "secret", &random);
-        assert_eq!(read_trust_store(&written, Some("secret")), Ok(vec![own]));
+        let both = vec![own, sequence(&[&number(3)])];
+        let written = write_trust_store("ca", &both, "secret", &random);
+        assert_eq!(read_trust_store(&written, Some("secret")), Ok(both));
     }
 }

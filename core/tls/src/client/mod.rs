@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use corelane_core::config::{ConfigError, ListenerSecurity};
 use corelane_core::security::stores::read_trust_store;
-use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
+use rustls::{CertificateError, ClientConfig, Error};
 
 use super::explain::explain;
 use super::parts::Parts;
@@ -17,6 +17,9 @@ use super::stores::{ReadFile, trusted};
 use super::verifier::ServerVerifier;
 
 const TRUST_STORE: &str = "ssl.truststore.location";
+const OTHER_KEYS: &str = "its certificate is from an authority that this side does not know. If the cluster has rotated \
+                          its keys, this node was removed, was restored from an older copy, or has an old join file. \
+                          Join with a new data directory, and the join.key of a running member";
 
 /// Where systems keep the authorities that browsers trust. Java brings its own.
 pub const PUBLIC_AUTHORITIES: &[&str] = &[
@@ -110,7 +113,12 @@ impl TlsConnector {
     /// Describes a session's failure and its remedy.
     #[must_use]
     pub fn explain(&self, error: &TlsError) -> String {
-        explain(error, self.stores.has_certificate())
+        match error.cause {
+            Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) if self.stores.has_cluster_key() => {
+                OTHER_KEYS.to_owned()
+            }
+            _ => explain(error, self.stores.has_certificate()),
+        }
     }
 }
 

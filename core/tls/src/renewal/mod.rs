@@ -10,12 +10,13 @@ mod rules;
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::{fmt, io};
 
 use corelane_core::base::Timestamp;
 use corelane_core::config::{ConfigError, ListenerSecurity};
+use corelane_core::security::certificates::{CLUSTER_AUTHORITY, subject_name};
 
 use self::rules::Refused;
 pub use self::rules::{Certificates, Purpose};
@@ -39,6 +40,9 @@ pub struct Renewable<T> {
     /// Held during a renewal.
     source: Mutex<Source>,
     is_refused: AtomicBool,
+    /// How often a key rotation has changed the files, and whether one has retired an authority.
+    rotations: AtomicU64,
+    has_retired: AtomicBool,
 }
 
 struct Source {
@@ -77,7 +81,15 @@ impl<T: Send + Sync + 'static> Renewable<T> {
         let (config, certificates) = build(security, &|path| files.get(path))?;
         let source = Source { security: security.clone(), seen: files.hash, tried: files.hash, retry_at: None };
         let current = Mutex::new((Arc::new(config), Arc::new(certificates)));
-        let this = Arc::new(Self { purpose, build, current, source: Mutex::new(source), is_refused: false.into() });
+        let this = Arc::new(Self {
+            purpose,
+            build,
+            current,
+            source: Mutex::new(source),
+            is_refused: false.into(),
+            rotations: 0.into(),
+            has_retired: false.into(),
+        });
         let entry: Weak<Self> = Arc::downgrade(&this);
         let mut all = lock(&IN_USE);
         all.retain(|it| it.strong_count() > 0);
@@ -88,6 +100,22 @@ impl<T: Send + Sync + 'static> Renewable<T> {
     /// The configuration for a new connection.
     pub fn config(&self) -> Arc<T> {
         Arc::clone(&lock(&self.current).0)
+    }
+
+    /// How often a key rotation has changed its files.
+    pub fn rotations(&self) -> u64 {
+        self.rotations.load(Ordering::Acquire)
+    }
+
+    /// Its certificates, once a key rotation has retired some that it trusted.
+    pub fn after_retirement(&self) -> Option<Arc<Certificates>> {
+        self.has_retired.load(Ordering::Acquire).then(|| self.certificates())
+    }
+
+    /// Whether `--cluster`, `--join` or a key rotation has made its key.
+    pub(crate) fn has_cluster_key(&self) -> bool {
+        let issuer = self.certificates().chain.get(1).and_then(|issuer| subject_name(issuer));
+        issuer.is_some_and(|name| name.contains(CLUSTER_AUTHORITY))
     }
 
     pub(crate) fn has_certificate(&self) -> bool {
@@ -151,6 +179,7 @@ trait Renew: Send + Sync {
     fn certificates(&self) -> Arc<Certificates>;
     fn is_refused(&self) -> bool;
     fn poll(&self, read_file: ReadFile<'_>, now: Timestamp) -> Result<(), ConfigError>;
+    fn take(&self, rotated: &Rotated<'_>, read_file: ReadFile<'_>, now: Timestamp) -> Result<(), ConfigError>;
 }
 
 impl<T: Send + Sync + 'static> Renew for Renewable<T> {
@@ -176,6 +205,42 @@ impl<T: Send + Sync + 'static> Renew for Renewable<T> {
         let is_due = source.tried != files.hash || source.retry_at.is_some_and(|at| at <= now);
         if is_settled && is_due { self.renew(&mut source, &files, Some(now)) } else { Ok(()) }
     }
+
+    fn take(&self, rotated: &Rotated<'_>, read_file: ReadFile<'_>, now: Timestamp) -> Result<(), ConfigError> {
+        let security = lock(&self.source).security.clone();
+        if !STORE_LOCATIONS.iter().filter_map(|name| security.set(name)).any(rotated.is_changed) {
+            return Ok(());
+        }
+        let files = Files::read(&security, read_file);
+        self.renew(&mut lock(&self.source), &files, Some(now))?;
+        self.has_retired.fetch_or(rotated.has_retired, Ordering::Release);
+        self.rotations.fetch_add(1, Ordering::Release);
+        Ok(())
+    }
+}
+
+/// The change that a step of a key rotation has made.
+pub struct Rotated<'a> {
+    /// Tells its files by their paths.
+    pub is_changed: &'a dyn Fn(&str) -> bool,
+    /// An authority is no longer trusted.
+    pub has_retired: bool,
+}
+
+/// Renews at once the configurations that use those files. Returns the certificates of all, each with its user.
+///
+/// # Errors
+/// The files cannot be used.
+pub fn take_rotated(
+    rotated: &Rotated<'_>,
+    read_file: ReadFile<'_>,
+    now: Timestamp,
+) -> Result<Vec<(String, Arc<Certificates>)>, ConfigError> {
+    let take = |it: Arc<dyn Renew>| {
+        it.take(rotated, read_file, now)?;
+        Ok((it.purpose().name().unwrap_or("a client").to_owned(), it.certificates()))
+    };
+    in_use().into_iter().map(take).collect()
 }
 
 /// Renews the configurations whose files have changed, and are the same as at the last call. Warns once of each change

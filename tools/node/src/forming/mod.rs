@@ -11,6 +11,7 @@ mod home_identity;
 pub(crate) mod identity_file;
 mod join_file;
 mod new_member;
+mod node_keys;
 mod own_address;
 mod peers;
 
@@ -33,6 +34,7 @@ pub(crate) use self::first_join::{FirstJoin, Joining};
 use self::identity_file::IdentityFile;
 use self::join_file::JoinFile;
 use self::new_member::{NewMember, of_other_cluster};
+pub(crate) use self::node_keys::allow_rotations;
 use self::peers::Peers;
 
 const DEFAULT_PORT: u16 = 9092;
@@ -125,6 +127,10 @@ impl Forming {
             settings::check_later_start(&config, &stored, &user)?;
             self.check_repeated(&directory, &config, &user)?;
             own_address::check(&directory, &config, self.named_host().is_some())?;
+        }
+        if let (Some(address), Some(place), Some(_)) = (&self.join, Place::of(&stored), directory.stage()?) {
+            NewMember { directory: &directory, user: &user, place, join_file: &join_file }
+                .catch_up(address, &config)?;
         }
         let invitation = self.cluster.as_ref().and_then(|_| invitation(&config, &join_file, "corelane start"));
         let mut startup = Startup { config, notices, given, first_join: None, invitation };
@@ -271,6 +277,9 @@ fn controller_listener(config: &BrokerConfig) -> Option<&Listener> {
 
 fn invitation(config: &BrokerConfig, join_file: &Path, command: &str) -> Option<String> {
     let Listener { host, port, .. } = controller_listener(config)?.clone();
+    // A key rotation saves the new file there.
+    let own = Path::new(&config.log_dir).join(JOIN_FILE);
+    let join_file = if own.exists() { &own } else { join_file };
     let (address, name) = (Address { host, port }, Path::new(join_file.file_name()?).display());
     let path = join_file.display();
     join_file.exists().then(|| {

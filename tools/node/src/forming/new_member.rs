@@ -8,21 +8,22 @@ use std::time::{Duration, Instant};
 
 use corelane_client::Address;
 use corelane_core::base::NodeId;
-use corelane_core::config::{BrokerConfig, Setting};
+use corelane_core::config::{BrokerConfig, CLUSTER_TRUST_STORE, Setting};
 use corelane_core::limits::PORT_WAIT_MS_MAX;
-use corelane_tools::authority::cluster::{ClusterAuthority, NodeStores};
+use corelane_tools::authority::cluster::{ClusterAuthority, NodeStores, trust_store};
 use corelane_tools::storage::Directories;
 use corelane_tools::storage::member::directory::{
     Directory, JOIN_FILE, Stage, check_empty, check_order, find_identity, has_metadata_log, has_run, metadata_folder,
 };
 use corelane_tools::storage::member::inherited;
-use corelane_tools::storage::member::settings::{self, KEY_STORE, Place, TRUST_STORE};
+use corelane_tools::storage::member::settings::{self, KEY_STORE, Place};
 use corelane_tools::support::failure::Failure;
 use corelane_tools::support::output::note;
 use corelane_tools::support::random::random_id;
 
 use super::admission;
 use super::join_file::JoinFile;
+use super::node_keys::NodeKeys;
 use super::peers::{Members, Peers};
 use crate::protection::Protection;
 
@@ -63,8 +64,10 @@ impl NewMember<'_> {
         let leftovers: &[&Path] = if has_metadata_log(&config) { &[] } else { &[&metadata] };
         let directories = scan(&config, &cluster_id, leftovers)?;
         let is_new = existing.is_none();
-        let authority = existing.map_or_else(ClusterAuthority::create, |existing| Ok(existing.authority))?;
-        let join_file = JoinFile { cluster_id: cluster_id.clone(), authority };
+        let join_file = match existing {
+            Some(existing) => existing,
+            None => JoinFile::new(&cluster_id, ClusterAuthority::create()?),
+        };
         let (stores, _) = self.issue(&join_file, &config)?;
         directories.format_empty()?;
         if is_new {
@@ -139,7 +142,28 @@ impl NewMember<'_> {
             return Err(of_other_cluster(self.directory, &identity.cluster_id, &join_file.cluster_id));
         }
         self.check_addresses(&config)?;
+        // A member that has lost its stores gets both from the file.
+        let join_file = match NodeKeys::read(self.directory) {
+            Ok(keys) => keys.current(join_file)?,
+            Err(_) => join_file,
+        };
         self.write(&self.issue(&join_file, &config)?.0, &member)
+    }
+
+    /// Gives a node whose first join a key rotation has overtaken the keys of a newer file, if the cluster takes them.
+    pub(super) fn catch_up(&self, address: &Address, config: &BrokerConfig) -> Result<(), Failure> {
+        let Ok(join_file) = JoinFile::read(self.join_file) else { return Ok(()) };
+        if join_file.authority.generation() <= NodeKeys::read(self.directory)?.generation() {
+            return Ok(());
+        }
+        let (stores, mut peers) = self.issue(&join_file, config)?;
+        if peers.members().is_ok() {
+            let _lock = self.directory.lock()?;
+            note(format!("corelane: the cluster at {address} has rotated its keys, so this node takes new ones"));
+            join_file.write(&self.directory.path.join(JOIN_FILE))?;
+            self.write_stores(&stores)?;
+        }
+        Ok(())
     }
 
     fn read(&self, member: &[Setting]) -> Result<BrokerConfig, Failure> {
@@ -182,10 +206,11 @@ impl NewMember<'_> {
     /// Makes the stores of the node with this `config`, and opens them with its settings.
     fn issue(&self, join_file: &JoinFile, config: &BrokerConfig) -> Result<(NodeStores, Peers), Failure> {
         let hosts = settings::internal_listeners(config).map(|index| config.advertised[index].host.clone());
-        let stores = join_file.authority.issue(&settings::common_name(&join_file.cluster_id), &hosts)?;
+        let keys = join_file.authority.issue(&settings::common_name(&join_file.cluster_id), &hosts)?;
+        let stores = NodeStores { keys, trust: trust_store(&join_file.trusted())? };
         let read = |path: &Path| match path.strip_prefix(&self.directory.path).ok().and_then(Path::to_str) {
             Some(KEY_STORE) => Ok(stores.keys.clone()),
-            Some(TRUST_STORE) => Ok(stores.trust.clone()),
+            Some(CLUSTER_TRUST_STORE) => Ok(stores.trust.clone()),
             _ => fs::read(path),
         };
         let peers = Peers::new(config, &join_file.cluster_id, &read).map_err(|failure| {
@@ -199,9 +224,14 @@ impl NewMember<'_> {
     }
 
     fn write(&self, stores: &NodeStores, member: &[Setting]) -> Result<(), Failure> {
-        self.directory.write(KEY_STORE, &stores.keys)?;
-        self.directory.write(TRUST_STORE, &stores.trust)?;
+        self.write_stores(stores)?;
         self.directory.store_settings(member)
+    }
+
+    /// The key comes last, because it tells the node's generation.
+    fn write_stores(&self, stores: &NodeStores) -> Result<(), Failure> {
+        self.directory.write(CLUSTER_TRUST_STORE, &stores.trust)?;
+        self.directory.write(KEY_STORE, &stores.keys)
     }
 }
 
@@ -209,7 +239,7 @@ fn members_at(address: &Address, peers: &mut Peers) -> Result<Members, Failure> 
     peers.await_members().map_err(|failure| {
         failure.during(&format!("--join {address}")).remedy(
             "Name the controller listener of a running node (port 9093 by default) by the host that this node was \
-             given, and the join file of the same cluster.",
+             given, and the present join.key of a member. `cluster remove` and `cluster rotate-keys` replace that file.",
         )
     })
 }

@@ -152,7 +152,7 @@ fn create_authority(files: &mut Vec<NewFile>) -> Result<Authority, Failure> {
     let key = KeyPair::generate().map_err(unsigned)?;
     let params = Authority::params(AUTHORITY_NAME, AUTHORITY_DAYS)?;
     let certificate = params.self_signed(&key).map_err(unsigned)?.der().to_vec();
-    let store = write_trust_store("ca", &certificate, TRUST_STORE_PASSWORD, &store_random()?);
+    let store = write_trust_store("ca", std::slice::from_ref(&certificate), TRUST_STORE_PASSWORD, &store_random()?);
     files.push(NewFile::new("ca.pem", pem("CERTIFICATE", &certificate), PUBLIC));
     files.push(NewFile::new("ca.key", pem("PRIVATE KEY", key.serialized_der()), SECRET));
     files.push(NewFile::new("ca.p12", store, PUBLIC));

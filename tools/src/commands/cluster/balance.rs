@@ -16,7 +16,8 @@ use corelane_core::metadata::operations::{
 };
 
 use super::moves::progress;
-use super::operations;
+use super::operations::{self, POLL_INTERVAL, retry_through_outage};
+use super::rotate_keys::note_after_removal;
 use crate::cluster::describe_registered_brokers;
 use crate::cluster::quorum::describe_quorum;
 use crate::cluster::reassignment::plan::{Survey, in_mib};
@@ -25,11 +26,8 @@ use crate::support::failure::Failure;
 use crate::support::output::{counted, line, note};
 use crate::support::random::random_id;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The time between two progress lines.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
-/// A command outlasts a cluster that does not answer for this long.
-const OUTAGE_MAX: Duration = Duration::from_secs(120);
 /// The time that brokers get to learn of a new operation.
 const PROPAGATION_MAX: Duration = Duration::from_secs(30);
 /// A broker that lacks an operation which another has shown may only be behind, for this long.
@@ -79,7 +77,7 @@ impl BalanceArguments {
             return job.cancel(admin, before);
         }
         if retry_through_outage(admin, &|admin| job.is_done(admin, before))? {
-            return job.announce_end(before);
+            return job.announce_end(admin, before);
         }
         let rate = self.throttle.map(|rate| rate.to_string());
         let mut changes = Vec::new();
@@ -120,7 +118,7 @@ impl BalanceArguments {
         if let Err(failure) = write(admin, &changes, false) {
             let settings = operations::read(admin)?;
             let now = Operations(&settings);
-            return if job.is_done(admin, now)? { job.announce_end(now) } else { Err(failure) };
+            return if job.is_done(admin, now)? { job.announce_end(admin, now) } else { Err(failure) };
         }
         note("The controller carries this out, also after Ctrl-C. Repeat the command to watch it, or add --cancel.");
         job.watch(admin, !self.no_wait)
@@ -165,9 +163,12 @@ impl Job {
         despite_closed_output(line(text))
     }
 
-    fn announce_end(&self, operations: Operations<'_>) -> Result<(), Failure> {
+    fn announce_end(&self, admin: &mut Admin, operations: Operations<'_>) -> Result<(), Failure> {
         match self.leaving {
-            Some(id) => self.say(&format!("Node {id} has left the cluster. Disable its service; it cannot return.")),
+            Some(id) => {
+                note_after_removal(admin, operations);
+                self.say(&format!("Node {id} has left the cluster. Disable its service; it cannot return."))
+            }
             None if operations.get(LACKED_ROOM).is_some() => {
                 Err(Failure::new("the balance has ended, but a broker lacks the free space for its share")
                     .remedy("`corelane cluster log-dirs` shows the disks. Make room, and repeat the command."))
@@ -278,7 +279,7 @@ impl Job {
             let settings = retry_through_outage(admin, &operations::read).map_err(lost)?;
             let now = Operations(&settings);
             if retry_through_outage(admin, &|admin| self.is_done(admin, now)).map_err(lost)? {
-                return self.announce_end(now);
+                return self.announce_end(admin, now);
             }
             if self.is_running(now) {
                 if !awaits_end {
@@ -344,22 +345,4 @@ fn write(admin: &mut Admin, changes: &[(&str, Option<&str>)], validate_only: boo
         }
         failure
     })
-}
-
-/// Repeats an attempt that the loss of a node may have failed.
-fn retry_through_outage<T>(
-    admin: &mut Admin,
-    attempt: &dyn Fn(&mut Admin) -> Result<T, Failure>,
-) -> Result<T, Failure> {
-    let begun = Instant::now();
-    loop {
-        match attempt(admin) {
-            Err(failure) if failure.to_string().starts_with(operations::ALL_ARE_OLDER) => return Err(failure),
-            Err(failure) if failure.code().is_none_or(|code| code.is_retriable()) && begun.elapsed() < OUTAGE_MAX => {
-                std::thread::sleep(POLL_INTERVAL);
-                admin.reconnect();
-            }
-            result => return result,
-        }
-    }
 }

@@ -15,6 +15,7 @@ mod moves;
 mod operations;
 pub(crate) mod quorum;
 mod restart;
+mod rotate_keys;
 mod status;
 pub(crate) mod unregister;
 mod verify;
@@ -36,6 +37,7 @@ use self::log_dirs::log_dirs;
 use self::moves::{MoveArguments, MovesArguments, move_replicas, moves};
 use self::quorum::QuorumArguments;
 use self::restart::{MaintenanceArguments, RestartArguments};
+use self::rotate_keys::RotateArguments;
 use self::status::{StatusArguments, status};
 use self::unregister::{check_drained, unregister};
 use self::verify::VerifyArguments;
@@ -105,6 +107,8 @@ enum Action {
         arguments: BalanceArguments,
     },
     /// Decommission a live or dead node: move its replicas, pass its vote on, stop it and unregister it.
+    ///
+    /// In a cluster from --cluster, the other nodes then rotate their keys and join.key.
     Remove {
         /// The id of the node.
         #[arg(value_parser = clap::value_parser!(i32).range(0..))]
@@ -113,6 +117,15 @@ enum Action {
         common: Common,
         #[command(flatten)]
         arguments: BalanceArguments,
+    },
+    /// Replace the keys that --cluster and --join made, and join.key. Clients keep running.
+    ///
+    /// Afterwards no copy of an old key opens the cluster. The rotation waits while a member is away.
+    RotateKeys {
+        #[command(flatten)]
+        cluster: ClusterArguments,
+        #[command(flatten)]
+        arguments: RotateArguments,
     },
     /// Return all partitions to their preferred leaders.
     Elect {
@@ -194,6 +207,7 @@ impl Cluster {
             Action::Remove { node, common, arguments } => {
                 common.run(|admin, json| arguments.run(admin, Some(NodeId(*node)), &[], json))
             }
+            Action::RotateKeys { cluster, arguments } => arguments.run(&mut cluster.admin()?),
             Action::Elect { common, arguments } => common.run(|admin, json| elect(admin, arguments, json)),
             Action::Move { common, arguments } => common.run(|admin, json| move_replicas(admin, arguments, json)),
             Action::Moves { common, arguments } => common.run(|admin, json| moves(admin, arguments, json)),

@@ -1,6 +1,7 @@
 //! Reads and writes the settings that hold the controller's [operations](corelane_core::metadata::operations).
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use corelane_client::{Destination, ErrorCode, admin};
 use corelane_core::compact::CompactCollect;
@@ -12,6 +13,9 @@ use crate::cluster::settings::of_cluster_at;
 use crate::support::admin::Admin;
 use crate::support::failure::Failure;
 
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// A command outlasts a cluster that does not answer for this long.
+const OUTAGE_MAX: Duration = Duration::from_secs(120);
 pub(super) const ALL_ARE_OLDER: &str = "all brokers that answer run Kafka or an older Corelane";
 
 /// All operations, as one broker knows them. It may lack the latest change.
@@ -57,4 +61,22 @@ fn alter(admin: &mut Admin, changes: &[(&str, Option<&str>)], validate_only: boo
         (ErrorCode::INVALID_REQUEST, Some(why)) => Err(Failure::new(why).refused(result.error_code, why)),
         (code, _) => refused(code, result.error_message.as_ref()),
     })
+}
+
+/// Repeats an attempt that the loss of a node may have failed.
+pub(super) fn retry_through_outage<T>(
+    admin: &mut Admin,
+    attempt: &dyn Fn(&mut Admin) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let begun = Instant::now();
+    loop {
+        match attempt(admin) {
+            Err(failure) if failure.to_string().starts_with(ALL_ARE_OLDER) => return Err(failure),
+            Err(failure) if failure.code().is_none_or(|code| code.is_retriable()) && begun.elapsed() < OUTAGE_MAX => {
+                std::thread::sleep(POLL_INTERVAL);
+                admin.reconnect();
+            }
+            result => return result,
+        }
+    }
 }

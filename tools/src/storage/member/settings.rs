@@ -9,7 +9,7 @@ use std::path::Path;
 use corelane_client::Address;
 use corelane_core::base::NodeId;
 use corelane_core::config::{
-    BrokerConfig, Listener, NodeKind, Notice, Setting, SettingSource, last_value, list_elements,
+    BrokerConfig, CLUSTER_TRUST_STORE, Listener, NodeKind, Notice, Setting, SettingSource, last_value, list_elements,
 };
 
 use super::inherited;
@@ -18,7 +18,6 @@ use crate::support::broker_settings::configure;
 use crate::support::failure::Failure;
 
 pub const KEY_STORE: &str = "node.p12";
-pub const TRUST_STORE: &str = "ca.p12";
 pub const NODE_ID: &str = "node.id";
 
 const CONTROLLER: &str = "CONTROLLER";
@@ -103,7 +102,7 @@ pub fn of_member(place: &Place, node_id: NodeId, cluster_id: &str, controllers: 
             ("keystore.password", NodeStores::PASSWORD),
             ("key.password", NodeStores::PASSWORD),
             ("truststore.type", "PKCS12"),
-            ("truststore.location", TRUST_STORE),
+            ("truststore.location", CLUSTER_TRUST_STORE),
             ("truststore.password", NodeStores::PASSWORD),
             ("principal.mapping.rules", "DEFAULT"),
             ("cipher.suites", ""),
@@ -151,7 +150,7 @@ pub fn chosen_id(user: &[Setting]) -> Option<NodeId> {
 pub fn read(directory: &Path, stored: &[Setting], user: &[Setting]) -> Result<(BrokerConfig, Vec<Notice>), Failure> {
     let mut settings = merge(stored, user);
     for setting in settings.iter_mut().filter(|setting| setting.name.starts_with("listener.name.")) {
-        if [KEY_STORE, TRUST_STORE].contains(&setting.value.as_str()) && stored.contains(setting) {
+        if [KEY_STORE, CLUSTER_TRUST_STORE].contains(&setting.value.as_str()) && stored.contains(setting) {
             setting.value = directory.join(&setting.value).to_string_lossy().into_owned();
         }
     }
@@ -241,7 +240,7 @@ pub(crate) fn to_text(settings: &[Setting]) -> String {
     let lines = settings.iter().map(|setting| format!("{}={}\n", setting.name, setting.value.replace('\\', "\\\\")));
     format!(
         "# This node's settings as a member of its cluster. `corelane start` reads them at every start.\n\
-         # --config and --override take precedence. {KEY_STORE} and {TRUST_STORE} are the files beside this one.\n{}",
+         # --config and --override take precedence. {KEY_STORE} and {CLUSTER_TRUST_STORE} are the files beside this one.\n{}",
         lines.collect::<String>()
     )
 }

@@ -166,7 +166,7 @@ fn alter(
             if !incremental && value.as_deref() == old {
                 continue;
             }
-            check_operation(image, alteration, name, value.as_deref())?;
+            check_operation(image, broker, alteration, name, value.as_deref())?;
             if let Some(value) = &value {
                 validate_broker_config(broker, name, value, true)
                     .map_err(|error| invalid_request(error.to_string()))?;
@@ -219,6 +219,7 @@ fn alter(
 
 fn check_operation(
     image: &MetadataImage,
+    broker: &BrokerConfig,
     alteration: &ConfigAlteration<'_>,
     name: &str,
     value: Option<&str>,
@@ -229,7 +230,7 @@ fn check_operation(
     if value.is_some() && !(alteration.incremental && alteration.resource.name.is_empty()) {
         return Err(OperationError::WrongRequest);
     }
-    check_change(image, name, value)
+    check_change(image, broker, name, value)
 }
 
 fn check_existence(image: &MetadataImage, resource: &ConfigResource, controller: NodeId) -> Result<(), ApiError> {

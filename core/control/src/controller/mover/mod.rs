@@ -301,6 +301,9 @@ fn forget(changes: &mut Changes<'_>, id: NodeId) {
     let earlier = image.operations().get(&key).into_iter().flat_map(|list| list.split(',')).map(str::to_owned);
     let removed: Vec<String> = parts.chain(earlier).take(REMOVED_IDS_MAX).collect();
     changes.push(record(&key, Some(&removed.join(","))));
+    if let Some(request) = super::keys::request_for_removal(changes.context().config, id, &removed) {
+        changes.push(request);
+    }
     // The next node with this id must not inherit its cordons or key stores.
     let own = ConfigResource { kind: ConfigResourceKind::BROKER, name: id.to_string() };
     for name in image.config(&own).into_iter().flat_map(|settings| settings.keys()) {

@@ -24,7 +24,7 @@ use self::recovery::Recovery;
 use self::restart::Program;
 use crate::container::output::{kafka_ready_lines, to_properties};
 use crate::container::{Container, notice_of_loopback};
-use crate::forming::{FirstJoin, Forming, Joining, Startup, first_start};
+use crate::forming::{FirstJoin, Forming, Joining, Startup, allow_rotations, first_start};
 use crate::protection::{Protection, safeguards};
 
 mod cores;
@@ -119,6 +119,7 @@ impl Start {
         }
         print_introduction(&config, invitation, &prepared.notices)?;
         program.allow_restarts(&config);
+        allow_rotations(&config);
         let joining = first_join.map(FirstJoin::spawn).transpose()?;
         let ready_file = dev_files.ready_file.as_ref();
         self.serve(config, log, joining.clone(), recovery, prepared, ready_file)?;

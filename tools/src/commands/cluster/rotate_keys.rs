@@ -1,0 +1,132 @@
+//! `corelane cluster rotate-keys`: asks for a [key rotation](corelane_core::metadata::keys), and watches it.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use corelane_client::Destination;
+use corelane_control::health::{self, NodeReport};
+use corelane_core::config::CLUSTER_TRUST_STORE;
+use corelane_core::metadata::keys::{NO_KEYS, REQUEST};
+use corelane_core::metadata::operations::{Operations, UNKNOWN_NAME};
+
+use super::operations::{self, POLL_INTERVAL, retry_through_outage};
+use crate::cluster::settings::all_of_broker;
+use crate::storage::member::settings::KEY_STORE;
+use crate::support::admin::Admin;
+use crate::support::failure::Failure;
+use crate::support::output::{line, note};
+use crate::support::random::random_id;
+
+/// A rotation in which all members take part has ended by then.
+const QUIET: Duration = Duration::from_secs(10);
+const JOIN_FILES: &str =
+    "Each node saves a new join.key in its first data directory. Copies of the old one stop working.";
+/// The ends of the names of settings that hold or name a secret.
+const SECRETS: [&str; 7] = [
+    "ssl.keystore.location",
+    "ssl.keystore.key",
+    "sasl.jaas.config",
+    "delegation.token.secret.key",
+    "client.secret",
+    "aws.secret.access.key",
+    "aws.credentials.file",
+];
+
+/// Arguments of `corelane cluster rotate-keys`.
+#[derive(Args, Debug)]
+pub(crate) struct RotateArguments {
+    /// Do not wait for the end. `corelane cluster status` shows whether old keys still work.
+    #[arg(long)]
+    no_wait: bool,
+}
+
+impl RotateArguments {
+    pub(super) fn run(&self, admin: &mut Admin) -> Result<(), Failure> {
+        note_other_secrets(admin)?;
+        let settings = retry_through_outage(admin, &operations::read)?;
+        let earlier = settings.get(REQUEST);
+        let id = random_id()?.to_string();
+        retry_through_outage(admin, &|admin| operations::write(admin, &[(REQUEST, Some(&id))], false))
+            .map_err(explain)?;
+        note(JOIN_FILES);
+        if self.no_wait {
+            return line("The rotation has begun.");
+        }
+        note("The cluster carries this out, also after Ctrl-C.");
+        let begun = Instant::now();
+        let mut told = None;
+        let mut has_shown = false;
+        loop {
+            let settings = retry_through_outage(admin, &operations::read)?;
+            let now = Operations(&settings);
+            // The broker that answers may be behind. A later request, as of a removal, replaces this one.
+            let is_new = settings.get(REQUEST).is_some_and(|request| Some(request) != earlier);
+            if is_new && !now.is_rotating_keys() {
+                return line("The nodes have new keys. The old ones no longer work.");
+            }
+            if has_shown && begun.elapsed() >= QUIET && settings.get(REQUEST).is_none() {
+                return Err(Failure::new("the rotation was cancelled").remedy("Repeat the command."));
+            }
+            has_shown |= is_new;
+            if begun.elapsed() >= QUIET
+                && let Some(cause) = cause_of_wait(admin).filter(|cause| told.as_ref() != Some(cause))
+            {
+                line(format!("Old keys still work. {cause}"))?;
+                told = Some(cause);
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+}
+
+fn explain(failure: Failure) -> Failure {
+    let text = failure.to_string();
+    if text.contains(UNKNOWN_NAME) {
+        return Failure::new("the active controller runs an older Corelane").remedy("Upgrade all nodes first.");
+    }
+    if text.contains(NO_KEYS) { failure.remedy("Replace the certificates or passwords of your own.") } else { failure }
+}
+
+fn cause_of_wait(admin: &mut Admin) -> Option<String> {
+    admin.brokers().ok()?.into_iter().find_map(|id| {
+        NodeReport::of(&admin.call(Destination::Node(id), health::request(id)).ok()?)?.operations.old_keys
+    })
+}
+
+/// Says what the disk of a removed node still opens.
+pub(super) fn note_after_removal(admin: &mut Admin, operations: Operations<'_>) {
+    if operations.is_rotating_keys() {
+        note(format!("The nodes now rotate their keys, so that its disk opens nothing. {JOIN_FILES}"));
+    }
+    // The removal has succeeded all the same.
+    let _ = note_other_secrets(admin);
+}
+
+/// Names the secrets in the settings of the brokers that answer, as far as this user may read them.
+fn note_other_secrets(admin: &mut Admin) -> Result<(), Failure> {
+    let mut names = BTreeSet::new();
+    for id in admin.brokers()? {
+        let Ok(settings) = all_of_broker(admin, id) else {
+            note(format!("The settings of node {id} cannot be read, so its secrets are not named."));
+            continue;
+        };
+        let is_generated = |name: &str| {
+            let trust = settings.text(&name.replace("keystore", "truststore")).unwrap_or_default();
+            settings
+                .text(name)
+                .is_some_and(|keys| keys.strip_suffix(KEY_STORE) == trust.strip_suffix(CLUSTER_TRUST_STORE))
+                && trust.ends_with(CLUSTER_TRUST_STORE)
+        };
+        let is_secret = |name: &&str| SECRETS.iter().any(|end| name.ends_with(end)) && !is_generated(name);
+        names.extend(settings.explicit_names().filter(is_secret).map(str::to_owned));
+    }
+    if !names.is_empty() {
+        note(format!(
+            "No rotation changes the secrets in {}. Replace those yourself.",
+            Vec::from_iter(names).join(", ")
+        ));
+    }
+    note("A node's disk also has records, and the salted hashes of SCRAM passwords. Erase it when the node has left.");
+    Ok(())
+}
