@@ -16,7 +16,8 @@ use super::follower_log::{FollowerLog, LeaderOffsets};
 use super::follower_session::{FollowerSession, Wanted};
 use super::isolation::{Isolation, Verdict};
 use super::remote_start::LeaderTail;
-use super::tail_search::{EARLIEST, Outcome, Outcomes, TailSearches};
+use super::tail_search::{EARLIEST, Outcome, Outcomes, TailSearches, skips_copied};
+use super::versions::{fetch_version, list_offsets_version};
 use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex, TopicId};
 use crate::compact::CompactCollect;
 use crate::id_map::{IdMap, IdSet};
@@ -128,7 +129,7 @@ enum Phase {
     ListingEnd,
     /// The leader's log end is not below ours, so queries its log start.
     ListingStart,
-    /// After OFFSET_MOVED_TO_TIERED_STORAGE, queries the leader's tail.
+    /// Queries the leader's tail, to go on behind remote records.
     Searching,
     /// As `Performing`, but the step waits for the remote store. The others keep their long polls.
     Installing,
@@ -618,14 +619,18 @@ impl Fetcher {
                 None
             }
             ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => {
-                self.enter(key, Phase::Searching);
-                let followed = self.partitions.get_mut(&key)?;
-                followed.high_watermark = None;
-                self.searches.begin(key, followed.topic.clone(), followed.leader_epoch, followed.log, &self.settings);
+                self.search_tail(key);
                 None
             }
             code => Some(self.refused(key, code, now)),
         }
+    }
+
+    fn search_tail(&mut self, key: PartitionKey) {
+        self.enter(key, Phase::Searching);
+        let Some(followed) = self.partitions.get_mut(&key) else { return };
+        followed.high_watermark = None;
+        self.searches.begin(key, followed.topic.clone(), followed.leader_epoch, followed.log, &self.settings);
     }
 
     fn refused(&mut self, key: PartitionKey, code: ErrorCode, now: Monotonic) -> FollowerStep {
@@ -686,6 +691,10 @@ impl Fetcher {
                 self.enter(key, Phase::ListingStart);
                 return None;
             }
+            Phase::ListingStart if offset > log_end && skips_copied(*log, &self.settings) => {
+                self.search_tail(key);
+                return None;
+            }
             Phase::ListingStart if offset > log_end => FollowerStep::TruncateFullyAndStartAt(offset),
             _ => {
                 // The leader's log has since grown past our end. Back off, to avoid a busy loop if it rejects the
@@ -713,6 +722,10 @@ impl Fetcher {
                 Outcome::Found(tail) => {
                     self.enter(key, Phase::Installing);
                     FollowerStep::InstallRemote(Box::new(tail))
+                }
+                Outcome::NoCopies(log_start) => {
+                    self.enter(key, Phase::Performing);
+                    FollowerStep::TruncateFullyAndStartAt(log_start)
                 }
                 Outcome::Refused(code) => self.refused(key, code, now),
                 Outcome::Obsolete => {
@@ -767,28 +780,5 @@ impl Followed {
             log_start: self.log.start,
             bytes_max: settings.partition_bytes_max,
         })
-    }
-}
-
-/// Version of Fetch between brokers, by the level of `metadata.version`.
-const fn fetch_version(metadata_version: i16) -> i16 {
-    match metadata_version {
-        27.. => 18,
-        21.. => 17,
-        19.. => 16,
-        10.. => 15,
-        9 => 14,
-        _ => 13,
-    }
-}
-
-/// Version of ListOffsets between brokers, by the level of `metadata.version`.
-pub(super) const fn list_offsets_version(metadata_version: i16) -> i16 {
-    match metadata_version {
-        29.. => 11,
-        25.. => 10,
-        21.. => 9,
-        9.. => 8,
-        _ => 7,
     }
 }

@@ -32,6 +32,7 @@ mod tail_search;
 #[cfg(test)]
 mod tests;
 mod throttle;
+mod versions;
 
 pub use alter_partition::{IsrAnswer, IsrChange, IsrMember, IsrRequests};
 pub use checksums::Checksums;

@@ -1,4 +1,5 @@
 //! The questions of a follower that got OFFSET_MOVED_TO_TIERED_STORAGE: where does the leader's local log begin?
+//! An empty follower that skips copied records also asks after OFFSET_OUT_OF_RANGE.
 //!
 //! | question | answer |
 //! | --- | --- |
@@ -12,8 +13,9 @@
 use std::collections::BTreeMap;
 
 use super::PartitionKey;
-use super::fetcher::{ReplicaRequest, list_offsets_version};
+use super::fetcher::ReplicaRequest;
 use super::remote_start::LeaderTail;
+use super::versions::list_offsets_version;
 use super::{FetcherSettings, FollowerLog};
 use crate::base::{LeaderEpoch, Offset};
 use crate::log::epochs::{EpochEnd, EpochEntry, LeaderEpochs};
@@ -39,6 +41,8 @@ const EPOCH_ENDS_VERSION: i16 = 4;
 #[derive(Debug)]
 pub(super) enum Outcome {
     Found(LeaderTail),
+    /// There is nothing to skip, and the leader's log starts at this offset, beyond the follower's end.
+    NoCopies(Offset),
     Refused(ErrorCode),
     /// The answers no longer fit the error. The next fetch shows what has changed.
     Obsolete,
@@ -74,6 +78,13 @@ pub(super) struct TailSearches {
     asked: BTreeMap<(KafkaString, i32), PartitionKey>,
 }
 
+/// Whether a log begins behind the leader's uploads (KIP-1023).
+pub(super) fn skips_copied(log: FollowerLog, settings: &FetcherSettings) -> bool {
+    settings.skips_copied
+        && log.last_epoch == LeaderEpoch::NONE
+        && list_offsets_version(settings.metadata_version) >= VERSION_WITH_PENDING_UPLOAD
+}
+
 impl TailSearches {
     pub(super) fn begin(
         &mut self,
@@ -83,9 +94,7 @@ impl TailSearches {
         log: FollowerLog,
         settings: &FetcherSettings,
     ) {
-        let skips = settings.skips_copied
-            && log.last_epoch == LeaderEpoch::NONE
-            && list_offsets_version(settings.metadata_version) >= VERSION_WITH_PENDING_UPLOAD;
+        let skips = skips_copied(log, settings);
         let search = Search {
             topic,
             leader_epoch,
@@ -205,6 +214,11 @@ impl Search {
             Question::Offset(EARLIEST_LOCAL | EARLIEST_PENDING_UPLOAD) if offset > self.log_start.max(self.log_end) => {
                 self.start = offset;
                 self.go_on_with(self.leader_epoch)
+            }
+            Question::Offset(EARLIEST_LOCAL)
+                if self.tail_timestamp == EARLIEST_PENDING_UPLOAD && self.log_start > self.log_end =>
+            {
+                Some(Outcome::NoCopies(self.log_start))
             }
             _ => Some(Outcome::Obsolete),
         }

@@ -371,6 +371,33 @@ fn only_an_empty_follower_skips_the_copied_records() {
 }
 
 #[test]
+fn an_empty_follower_below_the_log_start_skips_the_copied_records_if_there_are_any() {
+    let list = |fetcher: &mut Fetcher, (timestamp, offset): (i64, i64)| {
+        assert_eq!(next_list(fetcher).topics[0].partitions[0].timestamp, timestamp);
+        let partition = ListOffsetsPartitionResponse { offset: Offset(offset), ..Default::default() };
+        let topic = ListOffsetsTopicResponse { name: "orders".into(), partitions: vec![partition] };
+        steps(fetcher.listed(ListOffsetsResponse { topics: vec![topic], ..Default::default() }, NOW)).pop()
+    };
+    let empty = FollowerLog { start: Offset(0), end: Offset(0), last_epoch: LeaderEpoch::NONE };
+    for uncopied in [990, 99, -1] {
+        let mut fetcher = Fetcher::new(FetcherSettings { skips_copied: true, ..settings(NodeId(2), BrokerEpoch(77)) });
+        fetcher.follow(key(0), "orders".into(), EPOCH, empty);
+        next_fetch(&mut fetcher, NOW);
+        fetcher.fetched(response(7, vec![refused(0, ErrorCode::OFFSET_OUT_OF_RANGE)]), NOW);
+        for answer in [(-1, 1000), (-2, 99), (-2, 99), (-6, uncopied)] {
+            assert!(list(&mut fetcher, answer).is_none());
+        }
+        if uncopied > 99 {
+            let Some(FollowerStep::InstallRemote(tail)) = end_epoch(&mut fetcher, 4, 4, 0) else { panic!() };
+            assert_eq!((tail.log_start, tail.start), (Offset(99), Offset(990)));
+        } else {
+            let step = list(&mut fetcher, (-4, 99)).map(|(_, step)| step);
+            assert_eq!(step, Some(FollowerStep::TruncateFullyAndStartAt(Offset(99))));
+        }
+    }
+}
+
+#[test]
 fn answers_that_lead_to_no_tail_end_the_search() {
     for offsets in [&[-1][..], &[500, 500], &[0, 100]] {
         let mut fetcher = fetcher(2);
