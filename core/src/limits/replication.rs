@@ -41,3 +41,15 @@ pub const REMOTE_RESTORE_BACKOFF_MS_MAX: u64 = 1_000;
 
 /// That leader warns after this time. The metadata topic usually needs a moment after a start.
 pub const REMOTE_RESTORE_WARNING_MS: u64 = 10_000;
+
+/// Logs of a shard that fetch records again at once, after tiering has ended.
+pub const REFETCHES_AT_ONCE_MAX: usize = 2;
+
+/// Bytes that such a log asks for in one request.
+pub const REFETCH_BYTES: i32 = 1024 * 1024;
+
+/// Longest that a follower waits for its turn to do so. The one before it may have no room.
+pub const REFETCH_TURN_MS_MAX: u64 = 5 * 60 * 1000;
+
+/// Longest wait for another replica to say which offsets it has.
+pub const REPLICA_OFFSETS_QUERY_MS_MAX: u64 = 5_000;

@@ -293,7 +293,6 @@ impl Partition {
     pub fn set_settings(&mut self, settings: LogSettings) {
         self.producers.set_limit(settings.producers_max);
         self.settings = settings;
-        self.join_starts_unless_tiered();
     }
 
     /// Settings in force.
@@ -612,7 +611,9 @@ impl Partition {
             bytes: segment.bytes,
             largest_timestamp: self.largest(segment).timestamp,
         };
-        let limit = self.last_stable_offset().min(self.durable_segment());
+        let settled = self.last_stable_offset().min(self.durable_segment());
+        // A tombstone must outlive the older records that are still to come.
+        let limit = if self.lacks_records() { self.log_start } else { settled };
         let log = CompactedLog { log_start: self.log_start, limit, cleaned_to };
         (self.segments.iter().map(segment).collect(), log)
     }

@@ -1,10 +1,11 @@
 //! The two starts of a tiered log.
 //!
-//! Records from the log start to the *local start* are only in the remote store. Without tiering the two are equal.
+//! Records from the log start to the *local start* are only in the remote store. When tiering ends, the leader raises
+//! the log start to its own local start. A replica with a higher one then [lacks records](Partition::lacks_records).
 
 use std::collections::BTreeMap;
 
-use super::{Partition, Segment};
+use super::{Partition, Recovered, Segment};
 use crate::base::{Offset, Timestamp};
 use crate::log::retention::{Expired, LogEnds, RetainedSegment};
 use crate::remote::expiry::{Amount, TieredLog};
@@ -106,11 +107,31 @@ impl Partition {
         })
     }
 
-    /// Without tiering, the log begins with its local records.
-    pub(super) fn join_starts_unless_tiered(&mut self) {
-        if self.settings.tiering.is_none() && self.log_start < self.local_start {
-            self.log_start = self.local_start;
-            self.epochs.advance_to(self.log_start);
+    /// Whether tiering has ended, and the records below the local start have to be fetched again.
+    #[must_use]
+    pub fn lacks_records(&self) -> bool {
+        self.settings.tiering.is_none() && self.log_start < self.local_start
+    }
+
+    /// Puts a segment in front of the others. It ends where they begin, and is on the device.
+    pub fn prepend(&mut self, segment: Segment) {
+        assert!(self.segments.first().is_some_and(|first| segment.base < first.base), "segments ascend");
+        self.segments.insert(0, segment);
+        self.reclaim_first_segment();
+    }
+
+    /// Lowers the local start to the first segment, none of whose files has been removed.
+    pub fn reclaim_first_segment(&mut self) {
+        self.local_start = self.segments.first().map_or(self.local_start, |first| first.base);
+    }
+}
+
+impl Recovered {
+    /// Lets the log begin with its first leader epoch. The epochs also cover the records that are not local, and are
+    /// trimmed only after the log start has risen.
+    pub fn start_with_epochs(&mut self) {
+        if let Some(first) = self.epochs.entries().first() {
+            self.log_start = self.log_start.min(first.start_offset);
         }
     }
 }

@@ -27,6 +27,7 @@ mod follower_session;
 mod isolation;
 mod leader;
 mod no_room;
+mod refetch;
 mod remote_start;
 mod tail_search;
 #[cfg(test)]
@@ -40,6 +41,7 @@ pub use fetcher::{Fetcher, FetcherSettings, FollowerStep, FollowerTask, ReplicaR
 pub use follower_log::{FollowerLog, LeaderOffsets, RecordsFault, ReplicatedRecords, split_records, truncation_point};
 pub use leader::{FollowerFetch, LeaderLog, LeaderReplicas, ReplicaRules};
 pub use no_room::{NO_ROOM_BYTES, no_room_feature, serves_followers_without_room};
+pub use refetch::{ANY_REPLICA, Refetch, RefetchFault, RefetchStep, RefetchedSegment, ReplicaOffsets};
 pub use remote_start::{LeaderTail, ProducerReplay, ReplayPlan, epochs_up_to, last_epoch_of, newest_copy};
 pub use throttle::{Throttle, Throttles};
 

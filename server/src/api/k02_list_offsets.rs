@@ -7,7 +7,8 @@
 //! | 8, 9, 11 | −4, −5, −6: the first local offset, the last copied one, and the first that is not copied |
 //! | 10 | a timeout for searches in the remote store |
 //!
-//! Replicas also ask each other how far they have compacted ([`CLEANED_TIMESTAMP`]).
+//! Replicas also ask each other how far they have compacted ([`CLEANED_TIMESTAMP`]). With the replica id
+//! [`ANY_REPLICA`], a follower tells both its starts and its end.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +21,7 @@ use corelane_core::protocol::messages::list_offsets_response::{
 };
 use corelane_core::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use corelane_core::protocol::{ErrorCode, KafkaString};
+use corelane_core::replication::ANY_REPLICA;
 use corelane_core::security::acl::Operation;
 
 use super::by_owner::for_each_partition;
@@ -51,6 +53,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let committed_only = body.isolation_level == READ_COMMITTED;
     let access = services.security.access(request);
     let asks_cleaned = is_cleaned_query(&body) && access.may_follow();
+    let asks_any = body.replica_id == ANY_REPLICA;
     let usual_ms = services.shard.catalog().broker.remote.as_ref().map_or(0, |it| it.list_offsets_timeout_ms);
     let timeout_ms = u64::try_from(body.timeout_ms).ok().filter(|ms| *ms > 0).unwrap_or(usual_ms);
     let deadline = services.shard.sys.recent().plus_ms(timeout_ms);
@@ -61,9 +64,11 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         if asks_cleaned && !services.shard.catalog().broker.log_cleanup().cleans {
             return Err(ErrorCode::INVALID_CONFIG);
         }
+        let key = key?;
+        let target = if asks_cleaned { ListTarget::Cleaned } else { target(partition.timestamp, request.version)? };
         Ok(ListItem {
-            partition: key?,
-            target: if asks_cleaned { ListTarget::Cleaned } else { target(partition.timestamp, request.version)? },
+            partition: key,
+            target: if asks_any { target.of_any_replica() } else { target },
             current_epoch: LeaderEpoch(partition.current_leader_epoch),
             committed_only,
             is_follower: body.replica_id >= 0,
@@ -75,7 +80,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         (name, partitions.map(|(partition, is_repeated)| (partition.partition_index, (partition, is_repeated))))
     });
     let call = |owner, items| services.shard.call(owner, List(items));
-    let may_see = |topic: &str| if asks_cleaned { Ok(()) } else { access.topic(Operation::DESCRIBE, topic) };
+    let is_broker = asks_cleaned || (asks_any && access.may_follow());
+    let may_see = |topic: &str| if is_broker { Ok(()) } else { access.topic(Operation::DESCRIBE, topic) };
     let found = for_each_partition(&services.shard, request, may_see, named, to_item, call).await;
     let topics = found.into_iter().map(|(name, partitions)| {
         let partitions = partitions.into_iter();

@@ -13,12 +13,11 @@ use corelane_core::base::{NodeId, Offset};
 use corelane_core::limits::CLEANED_QUERY_MS_MAX;
 use corelane_core::log::compaction::{ALL_CLEANED, CLEANED_TIMESTAMP, cleaned_by_answer};
 use corelane_core::metadata::Partition;
-use corelane_core::protocol::messages::ListOffsetsRequest;
-use corelane_core::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use corelane_core::protocol::{ErrorCode, KafkaString};
+use corelane_core::protocol::ErrorCode;
 use corelane_core::replication::{LeaderOffsets, ReplicatedRecords};
 
-use crate::inter_node::channel::{Channel, within};
+use super::peer::Peer;
+use crate::inter_node::channel::within;
 use crate::logging::loggers;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionLog;
@@ -77,22 +76,9 @@ async fn ask<S: ShardSys>(
     if !partition.isr.contains(&replica) {
         return Err(io::Error::other("it is not in sync"));
     }
-    let wanted = ListOffsetsPartition {
-        partition_index: log.key.index.0,
-        current_leader_epoch: partition.leader_epoch.0,
-        timestamp: CLEANED_TIMESTAMP.0,
-        ..Default::default()
-    };
-    let topics = vec![ListOffsetsTopic { name: KafkaString::copied(&log.topic), partitions: vec![wanted] }];
-    let request = ListOffsetsRequest { replica_id: log.node.0, topics, ..Default::default() };
-    let (host, port) = shard.inter_broker_address(replica)?;
-    let access = shard.settings.access.brokers.clone();
-    let client_id = format!("broker-{}-cleaner", log.node).into();
-    let mut channel = Channel::open(&shard.sys, &host, port, client_id, &access).await?;
-    let response = channel.call_with_version(LIST_OFFSETS_VERSION, &request).await?;
-    let answer = response.topics.first().and_then(|topic| topic.partitions.first());
-    let answer = answer.ok_or_else(|| io::Error::other("its answer lacks the partition"))?;
-    cleaned_by_answer(answer).map_err(|error| match error {
+    let mut peer = Peer::connect(shard, log, replica, partition.leader_epoch, "cleaner").await?;
+    let answer = peer.list_offset(LIST_OFFSETS_VERSION, log.node.0, CLEANED_TIMESTAMP.0).await?;
+    cleaned_by_answer(&answer).map_err(|error| match error {
         ErrorCode::CORRUPT_MESSAGE => io::Error::other("its log is corrupt; its own error names the remedy"),
         ErrorCode::INVALID_CONFIG => io::Error::other("its cleaner is off; set log.cleaner.enable=true there"),
         _ => io::Error::other(error.to_string()),

@@ -11,6 +11,7 @@
 //! | [`strict_transactions`] | decides which records of transaction coordinators every replica syncs |
 //! | [`throttling`] | keeps leaders and followers to the rates that are set while replicas are moved |
 //! | [`compaction`] | asks the other replicas how far they have compacted |
+//! | [`peer`] | a connection for the questions of one replica to another |
 //! | [`roles`] | the state of leaders and followers |
 //!
 //! `services::role_changes` changes a partition's role in this order: the partition stops fetching, its log applies the
@@ -46,6 +47,7 @@ mod deleting;
 mod following;
 pub(crate) mod leading;
 mod log_starts;
+pub(crate) mod peer;
 pub(crate) mod roles;
 mod steps;
 pub(crate) mod strict_transactions;

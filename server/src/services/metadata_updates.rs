@@ -26,6 +26,7 @@ use crate::storage::recovery::unusable;
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::subscription::state::Fetcher;
 use crate::task_sync::{all_of, collect_paced, for_each_at_most};
+use crate::tiering::ending;
 
 impl<S: ShardSys> Services<S> {
     /// Deletes the logs that are gone in a new state of the metadata, ahead of [`apply`](Self::apply).
@@ -266,7 +267,11 @@ impl<S: ShardSys> Services<S> {
             self.give_up_roles(log);
             catalog.start.refused_logs.add(log.key);
         } else {
+            let was_tiered = log.is_tiered();
             log.set_settings(topic.settings.log.clone());
+            if was_tiered != log.is_tiered() {
+                ending::note_switch(log, topic.image.partition(log.key.index));
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 //! A leader applies the total retention, and deletes the remote segments that its log no longer needs.
 
 use std::io;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_control::controller::tiering::{DELETION_SETTING, is_on};
@@ -36,7 +37,12 @@ impl<S: ShardSys> Tiering<S> {
                     && *log.machine.borrow().settings() == settings
                     && !self.shard.awaits_settings_of(log.key.topic)
             };
-            let expiry = self.decide(log, epoch, history).await?;
+            let mut expiry = self.decide(log, epoch, history).await?;
+            let start = expiry.log_start;
+            let is_needless = |it: &Arc<RemoteSegment>| it.end <= start || it.state == SegmentState::DeletionStarted;
+            if !was_tiered && !expiry.deletions.iter().all(is_needless) && self.awaits_refetch(log).await {
+                expiry.deletions.retain(is_needless);
+            }
             if expiry.log_start > log.machine.borrow().log_start() || !expiry.deletions.is_empty() {
                 self.shard.try_to_catch_up().await;
             }
@@ -73,12 +79,12 @@ impl<S: ShardSys> Tiering<S> {
         }
     }
 
-    /// Whether the topic gives up its remote segments once it is not tiered (KIP-950).
-    pub(super) fn deletes_untiered(&self, log: &PartitionLog<S>) -> bool {
-        self.shard
-            .newest_catalog()
-            .topic_by_id(log.key.topic)
-            .is_some_and(|topic| topic.settings.overrides.get(DELETION_SETTING).is_some_and(|value| is_on(value)))
+    /// Keeps the request of a topic that gives up its remote segments (KIP-950), because the setting may go before them.
+    pub(super) fn note_deletion_setting(&self, log: &Rc<PartitionLog<S>>) {
+        let catalog = self.shard.newest_catalog();
+        let Some(topic) = catalog.topic_by_id(log.key.topic) else { return };
+        let is_set = topic.settings.overrides.get(DELETION_SETTING).is_some_and(|value| is_on(value));
+        log.request_remote_deletion(!log.is_tiered() && (is_set || log.is_deletion_requested()));
     }
 
     async fn decide(&self, log: &PartitionLog<S>, epoch: LeaderEpoch, history: RemoteHistory) -> io::Result<Expiry> {
@@ -88,7 +94,7 @@ impl<S: ShardSys> Tiering<S> {
         let now = log.retention_clock.time(&self.shard.sys);
         let log_start = log.machine.borrow().log_start();
         let tiered = log.machine.borrow().tiered_log(&file_times, self.shard.sys.wall());
-        let deletes_all = self.deletes_untiered(log);
+        let deletes_all = log.is_deletion_requested();
         let is_small = history.len() <= self.shard.sys.inline_cost_max(REMOTE_INLINE_SEGMENTS_MAX);
         let decide = move || match tiered {
             Some(tiered) => tiered.expiry(&history, now),

@@ -18,6 +18,7 @@
 //! retention.
 
 mod deletions;
+pub(crate) mod ending;
 mod local_retention;
 pub(crate) mod log_start;
 mod marker;
@@ -63,6 +64,9 @@ struct TieredPartition<S: ShardSys> {
     log: Rc<PartitionLog<S>>,
     is_visited: Cell<bool>,
     is_uploading: Cell<bool>,
+    is_refetching: Cell<bool>,
+    /// Since when this follower has lacked records, now that tiering has ended.
+    lacks_since: Cell<Option<Monotonic>>,
     /// The leadership for which the metadata topic has been read to its end.
     caught_up_in: Cell<Option<LeaderEpoch>>,
     /// The copies of local records that this node has seen in its store.
@@ -85,6 +89,8 @@ impl<S: ShardSys> TieredPartition<S> {
             log,
             is_visited: Cell::new(false),
             is_uploading: Cell::new(false),
+            is_refetching: Cell::new(false),
+            lacks_since: Cell::new(None),
             caught_up_in: Cell::new(None),
             confirmed: RefCell::default(),
             unfinished: RefCell::default(),
@@ -132,6 +138,7 @@ pub(crate) struct Tiering<S: ShardSys> {
     /// For each data directory, so that a hanging disk holds up no other.
     visits: Vec<Rc<Semaphore>>,
     uploads: Rc<Semaphore>,
+    refetches: Rc<Semaphore>,
     paced_at: Cell<Option<Monotonic>>,
 }
 
@@ -155,6 +162,7 @@ pub(crate) fn start<S: ShardSys>(shard: &Rc<Shard<S>>, leading: &Rc<Leading<S>>)
         partitions: RefCell::default(),
         visits: shard.directories.iter().map(|_| Rc::default()).collect(),
         uploads: Rc::default(),
+        refetches: Rc::default(),
         paced_at: Cell::new(None),
     });
     tiering.tier.check_store.get_or_init(|| Tiering::store_check(Rc::downgrade(&tiering)));
@@ -193,13 +201,17 @@ impl<S: ShardSys> Tiering<S> {
         for (key, log) in &self.shard.partitions.all() {
             self.shard.sys.pace_small_step().await;
             let may_have_objects = log.is_tiered() || log.remote_history().is_some_and(|history| !history.is_empty());
-            if !may_have_objects && !self.deletes_untiered(log) {
+            self.note_deletion_setting(log);
+            if !may_have_objects && !log.is_deletion_requested() && !log.machine.borrow().lacks_records() {
                 continue;
             }
             let partition = known.get(key).filter(|it| Rc::ptr_eq(&it.log, log)).cloned();
             let partition = partition.unwrap_or_else(|| TieredPartition::new(Rc::clone(log)));
             // An earlier leader may have left objects of a topic that is no longer tiered.
-            let has_work = may_have_objects || partition.is_new_leader();
+            let has_work = may_have_objects || (log.is_deletion_requested() && partition.is_new_leader());
+            if is_for_all {
+                self.begin_refetch(&partition);
+            }
             if has_work && (is_for_all || log.is_near_floor()) && !partition.is_visited.replace(true) {
                 self.shard.sys.spawn("tiered log", Rc::clone(self).visit(Rc::clone(&partition)));
             }

@@ -42,8 +42,7 @@ MISTAKES = {
     ),
     "4": Mistake(
         "a start takes the first local segment for the log start",
-        [Edit(f"{STORAGE}/recovery/mod.rs", "|_| self.settings.tiering.is_some()",
-              "|_| !PLANTED && self.settings.tiering.is_some()")],
+        [Edit(f"{STORAGE}/recovery/mod.rs", "let is_tiered = ", "let is_tiered = !PLANTED && ")],
         KILLS,
     ),
     "5": Mistake(

@@ -3,7 +3,13 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use corelane_client::Destination;
+use corelane_core::base::NodeId;
+use corelane_core::protocol::KafkaString;
+use corelane_core::protocol::messages::ListOffsetsRequest;
+use corelane_core::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use corelane_core::protocol::messages::metadata_response::MetadataResponseTopic;
+use corelane_core::replication::ANY_REPLICA;
 use serde::Serialize;
 
 use crate::support::admin::{Admin, TopicPartition};
@@ -23,9 +29,13 @@ const TIMES: &[(&str, i64)] = &[
     ("earliest-pending-upload", -6),
 ];
 
+/// The special times that followers answer too.
+const REPLICA_TIMES: [i64; 3] = [-1, -2, -4];
+
 const EXAMPLES: &str = "Examples:
   corelane offsets orders
   corelane offsets orders --time earliest
+  corelane offsets orders --time earliest-local --replicas
   corelane offsets orders --time -1h
   corelane offsets orders --time 2026-01-31T08:30+01:00 --json";
 
@@ -43,6 +53,9 @@ pub struct Offsets {
     /// The same as the positional argument.
     #[arg(long = "topic", short = 't', value_name = "TOPIC")]
     flagged: Vec<String>,
+    /// Ask each replica, and print TOPIC:PARTITION:BROKER:OFFSET. For latest, earliest and earliest-local.
+    #[arg(long)]
+    replicas: bool,
     #[command(flatten)]
     query: Query,
 }
@@ -83,6 +96,9 @@ impl Offsets {
             let code = topic.error_code;
             return Err(Failure::of_topic(topic.name.as_deref().unwrap_or_default(), code, ""));
         }
+        if self.replicas {
+            return self.query.print_replicas(admin, &topics, self.output.json);
+        }
         self.query.print(admin, &topics, |_| true, self.output.json)
     }
 }
@@ -96,7 +112,81 @@ struct Row<'a> {
     error: Option<&'static str>,
 }
 
+#[derive(Serialize)]
+struct ReplicaRow<'a> {
+    topic: &'a str,
+    partition: i32,
+    broker: i32,
+    offset: Option<i64>,
+    error: Option<String>,
+}
+
+fn nothing_selected() -> Failure {
+    Failure::new("no partition is what was asked for")
+        .remedy("`corelane topics describe` prints topics and their partitions.")
+}
+
 impl Query {
+    /// Prints the offset of each replica of the selected partitions.
+    fn print_replicas(&self, admin: &mut Admin, topics: &[MetadataResponseTopic], json: bool) -> Result<(), Failure> {
+        if !REPLICA_TIMES.contains(&self.time) {
+            return Err(Failure::new("--replicas works only with --time latest, earliest or earliest-local"));
+        }
+        let mut rows = Vec::new();
+        // A broker that does not answer would otherwise cost a timeout for every partition.
+        let mut unreachable = BTreeMap::new();
+        for topic in topics.iter().filter(|topic| !(self.exclude_internal_topics && topic.is_internal)) {
+            let name = topic.name.as_deref().unwrap_or_default();
+            for described in &topic.partitions {
+                let partition = described.partition_index.0;
+                let is_wanted = self.partitions.is_empty() || self.partitions.contains(&partition);
+                for broker in described.replica_nodes.iter().filter(|_| is_wanted) {
+                    let found = self.ask_replica(admin, name, partition, *broker, &mut unreachable);
+                    let offset = found.as_ref().ok().copied();
+                    rows.push(ReplicaRow { topic: name, partition, broker: broker.0, offset, error: found.err() });
+                }
+            }
+        }
+        if rows.is_empty() {
+            return Err(nothing_selected());
+        }
+        if json {
+            return print_json(rows);
+        }
+        let mut failures = Vec::new();
+        for ReplicaRow { topic, partition, broker, offset, error } in rows {
+            if let Some(offset) = offset {
+                line(format!("{topic}:{partition}:{broker}:{offset}"))?;
+            }
+            failures
+                .extend(error.map(|error| Failure::new(format!("{topic}-{partition} on broker {broker}: {error}"))));
+        }
+        first_of(failures)
+    }
+
+    fn ask_replica(
+        &self,
+        admin: &mut Admin,
+        topic: &str,
+        partition_index: i32,
+        broker: NodeId,
+        unreachable: &mut BTreeMap<NodeId, String>,
+    ) -> Result<i64, String> {
+        if let Some(error) = unreachable.get(&broker) {
+            return Err(error.clone());
+        }
+        let partitions = vec![ListOffsetsPartition { partition_index, timestamp: self.time, ..Default::default() }];
+        let topics = vec![ListOffsetsTopic { name: KafkaString::copied(topic), partitions }];
+        let request = ListOffsetsRequest { replica_id: ANY_REPLICA, topics, ..Default::default() };
+        let answered = admin.call(Destination::Node(broker), request);
+        let mut response = answered.map_err(|error| unreachable.entry(broker).or_insert(error.to_string()).clone())?;
+        match response.topics.pop().and_then(|mut topic| topic.partitions.pop()) {
+            Some(found) if found.error_code.is_none() => Ok(found.offset.0),
+            Some(found) => Err(found.error_code.to_string()),
+            None => Err("its response lacks the partition".to_owned()),
+        }
+    }
+
     /// Prints the offset of each selected partition of these topics. Fails if none is selected.
     pub(crate) fn print(
         &self,
@@ -115,8 +205,7 @@ impl Query {
             }
         }
         if wanted.is_empty() {
-            return Err(Failure::new("no partition is what was asked for")
-                .remedy("`corelane topics describe` prints topics and their partitions."));
+            return Err(nothing_selected());
         }
         let found = admin.list_offsets(&wanted)?;
         if json {

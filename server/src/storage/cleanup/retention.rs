@@ -130,6 +130,8 @@ impl<S: Sys> PartitionLog<S> {
         let machine = self.machine.borrow();
         self.is_removal_unsynced.get()
             || machine.settings().tiering.is_some()
+            || machine.lacks_records()
+            || self.is_deletion_requested()
             || machine.segments().first().is_some_and(|it| it.base < machine.log_start())
     }
 

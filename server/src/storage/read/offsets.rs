@@ -48,6 +48,28 @@ pub enum ListTarget {
     EarliestUncopied,
     /// The end of the compacted part. Every replica answers for its own log.
     Cleaned,
+    /// The first offset of this replica, which may be a follower.
+    ReplicaStart,
+    /// The first one on its disk.
+    ReplicaLocalStart,
+    /// The end of its log.
+    ReplicaEnd,
+}
+
+impl ListTarget {
+    /// The same question for any replica, if followers can answer it.
+    pub(crate) fn of_any_replica(self) -> Self {
+        match self {
+            Self::Earliest => Self::ReplicaStart,
+            Self::EarliestLocal => Self::ReplicaLocalStart,
+            Self::Latest => Self::ReplicaEnd,
+            other => other,
+        }
+    }
+
+    fn needs_leader(self) -> bool {
+        !matches!(self, Self::Cleaned | Self::ReplicaStart | Self::ReplicaLocalStart | Self::ReplicaEnd)
+    }
 }
 
 /// The result of an offset lookup.
@@ -80,7 +102,7 @@ pub(crate) async fn list_offset<S: Sys>(log: LogOrError<S>, item: ListItem) -> L
 
 /// Refuses a request that this log may not answer. It must be repeated after each wait.
 fn check<S: Sys>(log: &Rc<PartitionLog<S>>, item: ListItem) -> Result<(), ErrorCode> {
-    let log = if item.target == ListTarget::Cleaned { open(Rc::clone(log)) } else { readable(Ok(Rc::clone(log))) }?;
+    let log = if item.target.needs_leader() { readable(Ok(Rc::clone(log))) } else { open(Rc::clone(log)) }?;
     check_epoch(&log, item.current_epoch)
 }
 
@@ -108,6 +130,9 @@ async fn list<S: Sys>(log: &Rc<PartitionLog<S>>, item: ListItem) -> Result<ListR
                 _ => return Ok(ListResult::empty(ErrorCode::NONE)),
             }
         }
+        ListTarget::ReplicaStart => log.machine.borrow().log_start(),
+        ListTarget::ReplicaLocalStart => log.machine.borrow().local_start(),
+        ListTarget::ReplicaEnd => log.machine.borrow().written(),
         ListTarget::Earliest | ListTarget::EarliestLocal | ListTarget::Latest | ListTarget::Cleaned => {
             let _read_guard = log.segment_lock.read().await;
             check(log, item)?;

@@ -244,6 +244,9 @@ impl<S: Sys> Recovery<'_, S> {
     /// Recovers the segment at `segment_index` in the listing.
     async fn segment(&mut self, segment_index: usize, plan: &SegmentPlan) -> io::Result<()> {
         let base = self.listing.segments[segment_index].base_offset;
+        if segment_index > 0 && segment_index + 1 == self.listing.segments.len() && base > self.replay_from {
+            Box::pin(self.restore_snapshot(base)).await;
+        }
         match *plan {
             SegmentPlan::Trust => self.trust(base).await,
             SegmentPlan::Replay { from } => self.scan(segment_index, base, from, None).await,
@@ -255,6 +258,22 @@ impl<S: Sys> Recovery<'_, S> {
                 self.scan(segment_index, base, from, Some(checksums_from)).await
             }
         }
+    }
+
+    /// Writes the snapshot at the start of a tiered log's active segment, up to which the replay has come. Local
+    /// retention removes the earlier ones, and on a full disk it cannot write this one first.
+    async fn restore_snapshot(&mut self, base: Offset) {
+        // Order: after a kill, a start finds only the epochs of the batches behind the last snapshot.
+        let has_epochs = self.epochs == self.epochs_in_file;
+        if self.settings.tiering.is_none() || self.lacks_remote_producers || !has_epochs {
+            return;
+        }
+        let path = path_of(self.directory, base, SegmentFileKind::ProducerSnapshot);
+        if let Err(error) = self.sys.replace_file(&path, self.producers.to_snapshot()).await {
+            tracing::warn!(file = %path.display(), %error, "producer snapshot could not be written again");
+            return;
+        }
+        self.listing.snapshots.insert(base);
     }
 
     async fn trust(&mut self, base: Offset) -> io::Result<()> {
@@ -368,12 +387,13 @@ impl<S: Sys> Recovery<'_, S> {
             durable = recovery_point.min(log_end);
             unsynced = left_by_crash(all_files(&self.segments, &with_transaction_index, &snapshots), durable);
         }
-        let local_start = self.segments.first().map_or(Offset(0), |segment| segment.base);
-        // The epochs of a tiered log also cover its remote records, and are trimmed only after its start has risen.
-        let first_epoch = self.epochs.entries().first().filter(|_| self.settings.tiering.is_some());
-        let log_start = first_epoch.map_or(local_start, |first| first.start_offset.min(local_start));
-        let Self { segments, producers, epochs, epochs_in_file, transaction_indexes, .. } = self;
-        let recovered = Recovered { segments, index, log_start, log_end, durable, producers, epochs };
+        let log_start = self.segments.first().map_or(Offset(0), |segment| segment.base);
+        let Self { settings, segments, producers, epochs, epochs_in_file, transaction_indexes, .. } = self;
+        let mut recovered = Recovered { segments, index, log_start, log_end, durable, producers, epochs };
+        let is_tiered = settings.tiering.is_some();
+        if is_tiered {
+            recovered.start_with_epochs();
+        }
         let active = active_segment(&recovered);
         let active_log = match last_log {
             Some(log) => log,

@@ -7,6 +7,7 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use corelane_core::base::{NodeId, Offset};
+use corelane_core::config::can_be_tiered;
 use corelane_core::log::PreviousRun;
 use corelane_core::log::names::PartitionDirectory;
 use corelane_core::log::recovery::{CrashScope, Gaps};
@@ -47,6 +48,7 @@ use crate::storage::moves::folders::UNFINISHED;
 use crate::storage::read::tail::Tail;
 use crate::storage::read::tail_cache::TailCache;
 use crate::storage::read::watches::Watches;
+use crate::storage::remote::ending::DeletionRequest;
 use crate::storage::remote::takeover::Takeover;
 use crate::storage::remote::{RemoteLog, RemoteTier};
 use crate::storage::transactions::index::TransactionIndexes;
@@ -168,6 +170,14 @@ pub(crate) fn open<'a, S: Sys>(
                 return Err(lost_remote_epochs(&directory));
             }
         }
+        let remote = match options.remote_tier {
+            Some(tier) => Some(RemoteLog::new(tier, DeletionRequest::read(sys, &directory).await?)),
+            None => None,
+        };
+        if remote.is_some() && can_be_tiered(topic) && is_replica && !options.is_sole {
+            // Tiering may have ended while another replica has earlier records.
+            recovered.start_with_epochs();
+        }
         recovered.log_start = recovered.log_start.max(checkpoints.log_start(topic, key.index)).min(recovered.log_end);
         if settings.tiering.is_some() {
             restore_first_epochs(sys, &directory, &mut recovered).await?;
@@ -261,7 +271,7 @@ pub(crate) fn open<'a, S: Sys>(
             segment_lock: SegmentLock::default(),
             cleaning: CleaningState::new(cleaned_to, sys.now()),
             moving: MoveState::default(),
-            remote: options.remote_tier.map(RemoteLog::new),
+            remote,
             tail: Tail::new(options.tail_cache),
             watches: Watches::default(),
             has_min_isr: Cell::new(true),
@@ -343,6 +353,9 @@ impl<S: Sys> PartitionLog<S> {
                 let error = io::Error::other("the segment has lost records that only the journal has");
                 self.fence("recovery", &error);
                 return Err(error);
+            }
+            if self.machine.borrow().lacks_records() {
+                recovered.start_with_epochs();
             }
             recovered.durable = durable.min(recovered.log_end);
             recovered.index.evict_written();

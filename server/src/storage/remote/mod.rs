@@ -3,6 +3,7 @@
 mod cache;
 pub(crate) mod copy;
 mod download;
+pub(crate) mod ending;
 pub(crate) mod install;
 mod local_segments;
 pub(crate) mod lookup;
@@ -28,6 +29,7 @@ use corelane_core::remote::segment::RemoteSegment;
 use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
 
 use self::cache::RemoteCache;
+use self::ending::DeletionRequest;
 use self::lookup::LogReads;
 use super::{PartitionKey, PartitionLog};
 use crate::counters::remote::{RemoteCounters, note_attempt};
@@ -168,13 +170,20 @@ pub(crate) struct RemoteLog<S: Sys> {
     /// `None` until the metadata topic has been read.
     history: RefCell<Option<RemoteHistory>>,
     reads: LogReads,
+    deletion: DeletionRequest,
     /// An upload holds it from its last look at the log start until its copy is recorded as finished.
     pub(crate) finishing: Mutex,
 }
 
 impl<S: Sys> RemoteLog<S> {
-    pub(in crate::storage) fn new(tier: Rc<RemoteTier<S>>) -> Box<Self> {
-        Box::new(Self { tier, history: RefCell::default(), reads: LogReads::default(), finishing: Mutex::default() })
+    pub(in crate::storage) fn new(tier: Rc<RemoteTier<S>>, deletion: DeletionRequest) -> Box<Self> {
+        Box::new(Self {
+            tier,
+            history: RefCell::default(),
+            reads: LogReads::default(),
+            deletion,
+            finishing: Mutex::default(),
+        })
     }
 }
 

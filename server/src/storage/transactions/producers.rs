@@ -104,6 +104,11 @@ impl<S: Sys> LogWriter<S> {
             self.write_leader_epochs().await?;
         }
         let path = path_of(self.files.directory(), end, SegmentFileKind::ProducerSnapshot);
+        if self.machine.borrow().settings().tiering.is_some() && self.producer_snapshots.0.borrow().contains(&end) {
+            // A kill must not tear it: it may be the only file that knows the producers of remote records.
+            let replace = || self.files.retry_opening(|| self.sys.replace_file(&path, contents.clone()));
+            return self.files.reserve().write(replace).await;
+        }
         let file = self.files.reserve().write(|| self.files.open(path.clone(), OpenMode::Create)).await?;
         self.sys.truncate(&file, 0).await?;
         self.files.reserve().write(|| self.sys.write_at(&file, FilePosition(0), vec![contents.clone()])).await?;
