@@ -25,7 +25,7 @@ mod durability;
 mod replica;
 mod stored_start;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod tiers;
 mod verification;
 

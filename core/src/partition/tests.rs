@@ -6,7 +6,7 @@ use crate::record::{BatchBuilder, BatchOptions};
 
 const NOW: Timestamp = Timestamp(1_700_000_000_000);
 
-fn settings(flush_messages: i64) -> LogSettings {
+pub(crate) fn settings(flush_messages: i64) -> LogSettings {
     LogSettings {
         roll: RollRules { segment_bytes: 1_000, ..RollRules::default() },
         segment_jitter_ms: 0,

@@ -395,6 +395,41 @@ fn a_journal_has_no_effect_on_a_log_that_was_replaced() {
     });
 }
 
+/// Only the third replica has removed local segments. It loses power at some point of its copy, and is then elected.
+#[test]
+fn the_end_of_tiering_keeps_the_records_of_the_leader() {
+    fn with_a_crash_after<const MS: u64>() {
+        run_on(ClusterCase::tiered, &[], async |cluster: Script| {
+            cluster.create_unchecked(ORDERS.0, &[&[0, 1, 2]]).await;
+            cluster.alter_topic(ORDERS.0, &TIERED[..2]).await;
+            for _ in 0..12 {
+                assert_eq!(cluster.produce(ORDERS, 1, 1500).await, ErrorCode::NONE);
+            }
+            cluster.until("segments are uploaded", || cluster.bucket().objects(ORDERS.0).len() >= 15).await;
+            for broker in [0, 1] {
+                cluster.bucket().trouble(Some(cluster.machine(broker)), REFUSAL, 1000, 600_000);
+            }
+            cluster.alter_topic(ORDERS.0, &TIERED[2..]).await;
+            cluster.until("its segments go", || cluster.local_start(2, ORDERS) >= 6).await;
+            let records = cluster.stored(0, ORDERS);
+            let off = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
+            cluster.alter_topic(ORDERS.0, &off).await;
+            cluster.bucket().heal();
+            cluster.executor().sleep_ms(MS).await;
+            cluster.stop(2, Some(Crash::PowerLoss)).await;
+            cluster.until("it is out of sync", || cluster.in_sync(ORDERS) == [0, 1]).await;
+            cluster.start(2).await;
+            cluster.until("it is in sync", || cluster.in_sync(ORDERS) == [0, 1, 2]).await;
+            cluster.elect(ORDERS, 2).await;
+            let has_all = |broker| cluster.local_start(broker, ORDERS) == 0 && cluster.stored(broker, ORDERS) == records;
+            cluster.until("all replicas have all records", || (0..3).all(has_all)).await;
+            assert_eq!(cluster.log_start(ORDERS).await, Some(0));
+        });
+    }
+    with_a_crash_after::<0>();
+    with_a_crash_after::<200>();
+}
+
 /// Deletes a topic with an unfinished copy, while the bucket fails.
 async fn delete_orders(node: &Script) {
     tier_orders(node).await;

@@ -12,7 +12,7 @@ const EPOCH: LeaderEpoch = LeaderEpoch(5);
 const LEADER: LeaderOffsets = LeaderOffsets { high_watermark: Offset(200), log_start: Offset(51) };
 
 /// A batch of two records.
-fn batch(base: i64, epoch: i32) -> Batch {
+pub(super) fn batch(base: i64, epoch: i32) -> Batch {
     let options =
         BatchOptions { base_offset: Offset(base), leader_epoch: LeaderEpoch(epoch), ..BatchOptions::default() };
     let mut builder = BatchBuilder::new(options);
@@ -21,7 +21,7 @@ fn batch(base: i64, epoch: i32) -> Batch {
     builder.build().unwrap()
 }
 
-fn run(batches: &[Batch]) -> Bytes {
+pub(super) fn run(batches: &[Batch]) -> Bytes {
     let mut run = BytesMut::new();
     batches.iter().for_each(|batch| run.extend_from_slice(batch.bytes()));
     run.freeze()

@@ -7,3 +7,4 @@ mod fetcher;
 mod follower_log;
 mod leader;
 mod memory_log;
+mod refetch;

@@ -78,7 +78,7 @@ impl Script {
     }
 
     /// The same for a topic whose records the checks of the run leave to the script.
-    pub(crate) async fn create_unchecked(&self, name: &'static str, replicas: &[&[usize]]) {
+    pub async fn create_unchecked(&self, name: &'static str, replicas: &[&[usize]]) {
         self.0.clients.create_on(name, replicas, &[]).await;
     }
 

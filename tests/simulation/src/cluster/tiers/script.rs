@@ -1,6 +1,7 @@
 //! The steps of a [`Script`] for tiered topics.
 
-use corelane_core::protocol::messages::{DeleteTopicsRequest, delete_topics_request};
+use corelane_core::protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use corelane_core::protocol::messages::{DeleteTopicsRequest, IncrementalAlterConfigsRequest, delete_topics_request};
 
 use super::copies;
 use crate::bucket::Bucket;
@@ -10,6 +11,8 @@ use crate::promises::Partition;
 use crate::random::Random;
 
 const DELETE_TOPICS_VERSION: i16 = 6;
+const ALTER_CONFIGS_VERSION: i16 = 1;
+const TOPIC_RESOURCE: i8 = 2;
 
 impl Script {
     #[must_use]
@@ -35,6 +38,27 @@ impl Script {
         clients.running.update(|count| count + 1);
         self.executor().spawn_client("producer", clients.clone().produce(random, partition, partition.0.to_owned()));
         self.keep_rereading(partition);
+    }
+
+    /// Changes settings of a topic, and waits until the brokers know.
+    pub async fn alter_topic(&self, name: &'static str, settings: &[(&'static str, &'static str)]) {
+        let set = |&(name, value): &(&'static str, &'static str)| AlterableConfig {
+            name: name.into(),
+            config_operation: 0,
+            value: Some(value.into()),
+        };
+        let configs = settings.iter().map(set).collect();
+        let resource = AlterConfigsResource { resource_type: TOPIC_RESOURCE, resource_name: name.into(), configs };
+        let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+        let is_set = |&(key, value): &(&'static str, &'static str)| {
+            let image = self.controller().image();
+            image.topic_config(name).and_then(|overrides| overrides.get(key)).is_some_and(|it| it.trim() == value)
+        };
+        while !settings.iter().all(is_set) {
+            self.controller().call(ALTER_CONFIGS_VERSION, &request).await;
+            self.executor().sleep_ms(RETRY_MS).await;
+        }
+        self.settle().await;
     }
 
     /// Deletes a topic. Its objects must be gone at the end of the run.
