@@ -421,7 +421,8 @@ fn the_end_of_tiering_keeps_the_records_of_the_leader() {
             cluster.start(2).await;
             cluster.until("it is in sync", || cluster.in_sync(ORDERS) == [0, 1, 2]).await;
             cluster.elect(ORDERS, 2).await;
-            let has_all = |broker| cluster.local_start(broker, ORDERS) == 0 && cluster.stored(broker, ORDERS) == records;
+            let has_all =
+                |broker| cluster.local_start(broker, ORDERS) == 0 && cluster.stored(broker, ORDERS) == records;
             cluster.until("all replicas have all records", || (0..3).all(has_all)).await;
             assert_eq!(cluster.log_start(ORDERS).await, Some(0));
         });
