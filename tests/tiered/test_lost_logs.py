@@ -4,6 +4,7 @@ import shutil
 
 import pytest
 
+from harness.batch import small
 from harness.drivers import Confluent
 from harness.session import Session, until_ready
 from harness.transactor import END_KEEPING, Transactor
@@ -75,3 +76,27 @@ def test_deleted_records_stay_deleted(tiered_broker, store, start):
     log.await_tiered()
     lose(log)
     log.check(start, end - SEGMENT_RECORDS)
+
+
+def test_a_start_writes_the_snapshot_again_that_a_kill_has_torn(tiered_broker, topic):
+    log = Log.create(tiered_broker, topic, local_retention_bytes=None)
+    with Session(tiered_broker.address) as session:
+        producer_id, epoch = session.producer_id()
+        batch = small(b"once", producer_id=producer_id, producer_epoch=epoch, base_sequence=0)
+        assert session.produce(topic, batch).base_offset == 0
+    log.fill(3)
+    *_, active = log.local_bases()
+    log.await_offset(LAST_COPIED, active - 1)
+    tiered_broker.kill()
+    snapshot = tiered_broker.directory / f"{topic}-0" / f"{active:020}.snapshot"
+    whole = snapshot.read_bytes()
+    snapshot.write_bytes(b"")
+    tiered_broker.start()
+    log.offset(LOG_END)
+    assert snapshot.exists() and snapshot.read_bytes() == whole
+    log.alter(local_retention_bytes=1)
+    until("only one segment is local", lambda: log.local_bases() == [active])
+    tiered_broker.kill()
+    tiered_broker.start()
+    with Session(tiered_broker.address) as session:
+        assert until("the batch is answered", lambda: checked(session.produce(topic, batch))).base_offset == 0
