@@ -9,7 +9,7 @@ from harness.drivers import Confluent
 from harness.session import Session
 from harness.waiting import until, until_equal
 from tiered.logs import BROKER_RESOURCE, LAST_COPIED, LOCAL_START, LOG_START, SEGMENT_BYTES, Log, alter
-from tiered.test_cluster import History, cluster, objects, replace_disk
+from tiered.test_cluster import History, cluster, objects
 
 __all__ = ["cluster"]
 
@@ -29,20 +29,19 @@ def with_short_followers(cluster, *followers):
     """Broker 1 leads t, and these followers have begun behind its uploads."""
     for broker in cluster.brokers.values():
         broker.settings[SKIPS_COPIED] = "true"
-    history = History(cluster.start(), [1, 2, 3], tail_bytes=WHOLE_LOG_BYTES)
+    founders = [number for number in (1, 2, 3) if number not in followers]
+    history = History(cluster.start(), founders, tail_bytes=WHOLE_LOG_BYTES)
     history.fill(9)
     leader = history.log
     leader.await_offset(LAST_COPIED, leader.local_bases()[-1] - 1)
     # An empty follower skips nothing while the leader has offset 0 on its disk.
     history.log.alter(local_retention_bytes=len(cluster.log(1, "t")) - 2 * SEGMENT_BYTES)
-    for number in (1, 2, 3):
+    for number in founders:
         until("a segment is removed", lambda number=number: first_base(cluster, number) > 0)
     history.log.alter(local_retention_bytes=WHOLE_LOG_BYTES)
-    for number in followers:
-        replace_disk(cluster, number)
-        until("the follower skips records", lambda number=number: (first_base(cluster, number) or 0) > 0)
-        cluster.await_isr("t", 1, 2, 3)
-        assert first_base(cluster, number) > first_base(cluster, 1)
+    history.assign(1, 2, 3)
+    cluster.await_isr("t", 1, 2, 3)
+    assert all(first_base(cluster, number) > first_base(cluster, 1) for number in followers)
     return history
 
 
