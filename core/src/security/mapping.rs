@@ -189,6 +189,7 @@ mod tests {
             "",
             r"RULE:(a)/\$2/",
             "RULE:(?:(a)b)*/$1/",
+            "RULE:(?:(.)+b)*/$1/",
             "RULE:a/b",
             "RULE:a",
             "default",

@@ -33,7 +33,9 @@ pub(super) struct Translation {
 #[derive(Debug)]
 pub(super) struct Group {
     pub(super) name: Option<String>,
-    /// It is inside a repeated group of fixed length. When Java gives a repetition back, it keeps that one's text.
+    /// It has no choice inside, and is repeated. Java has a shortcut for such loops.
+    is_simple_loop: bool,
+    /// It is inside a simple loop, or is one inside another loop. Java may then keep the text of a wrong repetition.
     pub(super) may_be_stale: bool,
 }
 
@@ -97,9 +99,10 @@ impl<'a> Reader<'a> {
     fn sequence(&mut self) -> Result<Shape, PatternError> {
         let mut shape = NOTHING;
         while !self.rest.is_empty() && !self.rest.starts_with(['|', ')']) {
-            let first_inner_group = self.output.groups.len() + usize::from(self.is_at_capture());
+            let groups_before = self.output.groups.len();
+            let is_capture = self.is_at_capture();
             let Some(atom) = self.atom()? else { continue };
-            let repeated = self.repetition(atom, first_inner_group)?;
+            let repeated = self.repetition(atom, groups_before, is_capture)?;
             shape.may_be_empty &= repeated.may_be_empty;
             shape.has_choice |= repeated.has_choice;
         }
@@ -153,7 +156,7 @@ impl<'a> Reader<'a> {
         Ok(self.take(r"\z").then_some(r"\z"))
     }
 
-    fn repetition(&mut self, atom: Shape, first_inner_group: usize) -> Result<Shape, PatternError> {
+    fn repetition(&mut self, atom: Shape, groups_before: usize, is_capture: bool) -> Result<Shape, PatternError> {
         let Some((min, max)) = self.counts()? else { return Ok(atom) };
         if self.take("+") {
             return Err(unsupported("a possessive repetition", "remove its +"));
@@ -162,8 +165,10 @@ impl<'a> Reader<'a> {
         if atom.may_be_empty && max.is_none_or(|max| max > 1) {
             return Err(unsupported("a repetition of what may be empty", "make it match at least one character"));
         }
-        if !atom.has_choice && (min, max) != (0, Some(1)) {
-            self.output.groups.iter_mut().skip(first_inner_group).for_each(|group| group.may_be_stale = true);
+        if (min, max) != (0, Some(1)) {
+            let (own, inner) = self.output.groups[groups_before..].split_at_mut(usize::from(is_capture));
+            own.iter_mut().for_each(|group| group.is_simple_loop = !atom.has_choice);
+            inner.iter_mut().for_each(|group| group.may_be_stale |= !atom.has_choice || group.is_simple_loop);
         }
         let lazy = if self.take("?") { "?" } else { "" };
         self.write(&format!("{{{min},{}}}{lazy}", max.map(|max| max.to_string()).unwrap_or_default()));
@@ -223,7 +228,7 @@ impl<'a> Reader<'a> {
     /// The crate refuses a name that comes twice.
     fn begin_capture(&mut self, name: Option<&str>) {
         self.write(&name.map_or_else(|| "(".to_owned(), |name| format!("(?<{name}>")));
-        self.output.groups.push(Group { name: name.map(str::to_owned), may_be_stale: false });
+        self.output.groups.push(Group { name: name.map(str::to_owned), is_simple_loop: false, may_be_stale: false });
     }
 
     /// Returns the character that ends the flags.
