@@ -51,6 +51,9 @@ pub const STORE_RETRY_PAUSE_MS_MAX: u64 = 2_000;
 /// A download that breaks off is resumed this often.
 pub const STORE_RESUMES_MAX: u32 = 10;
 
+/// History ids in the marker of a store. A cluster whose id has dropped out is recognized by its segments again.
+pub const STORE_MARKER_HISTORIES_MAX: usize = 64;
+
 /// Topics whose objects a command looks for in a store that lacks the cluster's marker.
 pub const STORE_WITNESSES_MAX: usize = 200;
 

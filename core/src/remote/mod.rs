@@ -15,6 +15,7 @@ pub mod log_start;
 #[cfg(test)]
 mod log_tests;
 pub mod manifest;
+pub mod marker;
 pub mod objects;
 pub mod outcomes;
 pub mod read_ahead;

@@ -63,10 +63,6 @@ impl Overrides {
     }
 }
 
-/// The text of the object at [`marker_key`].
-pub const MARKER_CONTENTS: &[u8] =
-    b"This store has the remote segments of a Corelane cluster. Do not remove this object.\n";
-
 /// The object that shows that a store is this cluster's, and not an empty mount point or another bucket.
 #[must_use]
 pub fn marker_key(prefix: &str, cluster_id: &str) -> String {

@@ -8,14 +8,13 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use corelane_core::base::{PartitionIndex, TopicId};
 use corelane_core::compact::CompactCollect;
 use corelane_core::limits::{
     REMOTE_SWEEP_CALLS_MAX, REMOTE_SWEEP_INTERVAL_MS_MAX, REMOTE_SWEEP_INTERVAL_MS_MIN, REMOTE_SWEEP_SEGMENTS_MAX,
 };
 use corelane_core::partition::Leadership;
-use corelane_core::remote::objects::{MARKER_CONTENTS, ObjectKeys, marker_key};
+use corelane_core::remote::objects::{ObjectKeys, marker_key};
 use corelane_core::remote::records::RemoteRecord;
 use corelane_core::remote::segment::{RemoteSegment, SegmentState};
 use corelane_core::remote::store::{StoreCall, StoreError};
@@ -180,13 +179,14 @@ impl<S: ShardSys> RemoteMetadata<S> {
     /// A store that only Kafka has written to gets its marker if it has the manifest of `witness`.
     async fn check_marker(&self, tier: &RemoteTier<S>, witness: Option<ObjectKeys>) -> Result<(), StoreError> {
         let key = marker_key(&tier.store.key_prefix, &self.shard.cluster_id());
-        if tier.has(key.clone()).await? {
+        let history = self.shard.history_id();
+        if tier.has_marker(key.clone(), history.as_deref()).await? {
             return Ok(());
         }
         if let Some(witness) = witness
             && tier.has(witness.manifest).await?
         {
-            return tier.call(StoreCall::Put { key, contents: Bytes::from_static(MARKER_CONTENTS) }).await.map(drop);
+            return tier.put_marker(key, history.as_deref()).await;
         }
         let error = StoreError::foreign(&tier.store, &key);
         tier.counters.deletions.note(key, self.shard.sys.now(), Some(error.to_string()));

@@ -234,6 +234,10 @@ impl<S: ShardSys> Shard<S> {
         self.catalog.borrow().start.cluster_id.clone()
     }
 
+    pub(crate) fn history_id(&self) -> Option<String> {
+        self.catalog.borrow().image.history_id().map(str::to_owned)
+    }
+
     /// The cluster as a client sees it.
     pub(crate) fn view(&self, origin: Origin) -> ListenerView<'_, S> {
         ListenerView::new(self, origin)

@@ -3,10 +3,9 @@
 
 use std::rc::{Rc, Weak};
 
-use bytes::Bytes;
 use corelane_core::limits::{REMOTE_MANIFEST_BYTES_MAX, REMOTE_STORE_CHECK_MS_MAX};
 use corelane_core::remote::METADATA_TOPIC;
-use corelane_core::remote::objects::{MARKER_CONTENTS, marker_key};
+use corelane_core::remote::objects::marker_key;
 use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
 
 use super::{StepError, Tiering};
@@ -57,8 +56,7 @@ impl<S: ShardSys> Tiering<S> {
     /// migration from Kafka, or if no topic has any.
     pub(super) async fn check_marker(&self) -> Result<(), StepError> {
         if !self.recognize_store().await? {
-            let put = StoreCall::Put { key: self.marker_key(), contents: Bytes::from_static(MARKER_CONTENTS) };
-            self.tier.call(put).await?;
+            self.tier.put_marker(self.marker_key(), self.shard.history_id().as_deref()).await?;
         }
         Ok(())
     }
@@ -92,7 +90,7 @@ impl<S: ShardSys> Tiering<S> {
     }
 
     async fn has_marker(&self) -> Result<bool, StoreError> {
-        let is_there = self.tier.has(self.marker_key()).await?;
+        let is_there = self.tier.has_marker(self.marker_key(), self.shard.history_id().as_deref()).await?;
         if is_there {
             self.tier.note_foreign(None);
         }

@@ -23,6 +23,7 @@ use corelane_core::config::StoreConfig;
 use corelane_core::limits::{REMOTE_INDEXES_BYTES_MAX, REMOTE_MANIFEST_BYTES_MAX};
 use corelane_core::remote::history::RemoteHistory;
 use corelane_core::remote::manifest::{InvalidObject, Manifest, SegmentIndexes};
+use corelane_core::remote::marker;
 use corelane_core::remote::objects::ObjectKeys;
 use corelane_core::remote::read_ahead::CacheSize;
 use corelane_core::remote::segment::RemoteSegment;
@@ -109,9 +110,24 @@ impl<S: Sys> RemoteTier<S> {
 
     /// Whether the store has a small object. It does not ask whose store that is.
     pub(crate) async fn has(&self, key: String) -> Result<bool, StoreError> {
+        Ok(self.read_small(key).await?.is_some())
+    }
+
+    /// Whether the store has the marker of the cluster with this history id.
+    pub(crate) async fn has_marker(&self, key: String, history: Option<&str>) -> Result<bool, StoreError> {
+        Ok(self.read_small(key).await?.is_some_and(|contents| marker::may_be_of(&contents, history)))
+    }
+
+    /// Writes that marker, or adds the history id to it.
+    pub(crate) async fn put_marker(&self, key: String, history: Option<&str>) -> Result<(), StoreError> {
+        let contents = marker::with_history(&self.read_small(key.clone()).await?.unwrap_or_default(), history);
+        self.send(StoreCall::Put { key, contents }).await.map(drop)
+    }
+
+    async fn read_small(&self, key: String) -> Result<Option<Bytes>, StoreError> {
         match self.send(StoreCall::Get { key, range: None, bytes_max: REMOTE_MANIFEST_BYTES_MAX }).await {
-            Err(error) if error.fault == StoreFault::NotFound => Ok(false),
-            result => result.map(|_| true),
+            Err(error) if error.fault == StoreFault::NotFound => Ok(None),
+            result => result.map(Some),
         }
     }
 
