@@ -41,3 +41,27 @@ pub const REMOTE_PACE_INTERVAL_MS: u64 = 2_000;
 
 /// Remote segments of one partition up to which its retention is decided on the shard.
 pub const REMOTE_INLINE_SEGMENTS_MAX: usize = 200;
+
+/// Copies that one shard reads back at the same time. Each holds its indexes and one range.
+pub const REMOTE_READ_BACKS_MAX: usize = 2;
+
+/// Logs of one shard that look at one more of their copies in a round, in turn.
+pub const REMOTE_PATROLS_MAX: usize = 4;
+
+/// Lost copies that one log looks for in a round.
+pub const REMOTE_PATROL_LOSSES_MAX: usize = 64;
+
+/// Rounds for which a follower leaves a lost copy to its leader, and for which a repair that has failed waits.
+pub const REMOTE_REPAIR_ROUNDS: u64 = 10;
+
+/// Repairs in a row whose new copy was lost at once. After them, a log repairs nothing until its broker restarts.
+pub const REMOTE_VAIN_REPAIRS_MAX: usize = 3;
+
+/// A segment below this size, and below half of `segment.bytes`, is *small*. A disk near its floor rolls larger ones.
+pub const REMOTE_SMALL_SEGMENT_BYTES: u64 = 16 * 1024 * 1024;
+
+/// The size from which an active segment is rolled while its disk refuses producers.
+pub const REMOTE_FULL_DISK_ROLL_BYTES_MIN: u64 = 1024 * 1024;
+
+/// Local retention rolls no small segment while half of a log's newest copies, out of this many, are small.
+pub const REMOTE_RECENT_COPIES_MAX: usize = 64;

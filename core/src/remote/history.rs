@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::log_start::RecordedStart;
 use super::segment::{RemoteSegment, SegmentChange, SegmentState};
+use super::tags::Tag;
 use crate::base::{Offset, Uuid};
 use crate::log::epochs::LeaderEpochs;
 use crate::shared_map::SharedMap;
@@ -94,7 +95,7 @@ impl RemoteHistory {
         };
         self.version += 1;
         let was_finished = self.get(segment.id).is_some_and(|known| known.state == SegmentState::CopyFinished);
-        if was_finished && segment.state == SegmentState::DeletionStarted {
+        if was_finished && segment.state == SegmentState::DeletionStarted && !segment.has(Tag::Replaced) {
             self.deleted_to = self.deleted_to.max(segment.end);
         }
         self.recorded_start = self.recorded_start.max(RecordedStart::of(&segment));
@@ -154,7 +155,7 @@ impl RemoteHistory {
     }
 
     /// The finished copies that may end after `offset`, by their first offsets.
-    fn finished_from(&self, offset: Offset) -> impl Iterator<Item = &Arc<RemoteSegment>> {
+    pub fn finished_from(&self, offset: Offset) -> impl Iterator<Item = &Arc<RemoteSegment>> {
         let lowest = (Offset(offset.0.saturating_sub(self.span_max)), Uuid::ZERO);
         let from = self.segments.range((Bound::Included(lowest), Bound::Unbounded));
         from.map(|(_, segment)| segment).filter(|segment| segment.state == SegmentState::CopyFinished)

@@ -19,12 +19,14 @@ pub mod marker;
 pub mod objects;
 pub mod outcomes;
 pub mod read_ahead;
+pub mod read_back;
 pub mod records;
 pub mod replay;
 pub mod run;
 pub mod segment;
 pub mod store;
 pub mod sweep;
+pub mod tags;
 
 use crate::log::retention::RetentionRules;
 

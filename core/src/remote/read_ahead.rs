@@ -33,6 +33,18 @@ impl CacheSize {
         self.bytes - self.bytes / 4
     }
 
+    /// The part of the overdraft that all shards together may use for reading ahead.
+    #[must_use]
+    pub fn ahead_loan_bytes(self) -> u64 {
+        self.overdraft_bytes / 2
+    }
+
+    /// As if this shard had all those loans. With many shards, a single replay needs them.
+    #[must_use]
+    pub fn with_loans(self) -> Self {
+        Self { bytes: self.bytes + self.ahead_loan_bytes(), ..self }
+    }
+
     /// Whether a download could wait long for its place, however the readers take turns.
     #[must_use]
     pub fn is_large(self, bytes: u64) -> bool {
@@ -49,7 +61,7 @@ pub struct ReadAhead {
 }
 
 impl ReadAhead {
-    /// `passed_bytes` is what this reader has read so far, and `readers` counts those of the shard.
+    /// `passed_bytes` is what this reader has read so far, and `readers` counts the active ones of the shard.
     #[must_use]
     pub fn new(cache: CacheSize, readers: usize, passed_bytes: u64, quota_bytes_per_second: Option<u64>) -> Self {
         let ranges = REMOTE_RANGES_MAX as u64;
@@ -87,6 +99,14 @@ mod tests {
                 assert!(ahead.ahead_bytes * readers as u64 <= cache.ahead_bytes());
                 assert!(!cache.is_large(ahead.range_bytes));
             }
+        }
+    }
+
+    #[test]
+    fn a_single_replay_reads_far_ahead_however_many_shards_there_are() {
+        for shards in [1, 16, 64] {
+            let ahead = ReadAhead::new(CacheSize::new(128 * MIB, shards).with_loans(), 1, u64::MAX, None);
+            assert!(ahead.range_bytes == 4 * MIB && ahead.ahead_bytes >= 12 * MIB, "{shards}: {ahead:?}");
         }
     }
 

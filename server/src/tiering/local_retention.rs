@@ -1,33 +1,26 @@
 //! Each replica removes its own copied segments, by `local.retention.*` or because its disk needs room.
 //!
-//! It first finds each copy in its own store. A node with another bucket, or with a directory that the others do not
-//! share, then keeps its segments.
+//! It first [makes sure](super::confirmation) of each copy in its own store. A node with another bucket, or with a
+//! directory that the others do not share, then keeps its segments.
 
 use std::rc::Rc;
 
 use corelane_core::base::Offset;
-use corelane_core::limits::{REMOTE_EARLY_CONFIRMATIONS_MAX, REMOTE_VERIFICATION_MS_MAX, RESUME_INTERVAL_MS};
-use corelane_core::remote::history::Readable;
-use corelane_core::remote::segment::RemoteSegment;
-use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
+use corelane_core::limits::{
+    REMOTE_FULL_DISK_ROLL_BYTES_MIN, REMOTE_RECENT_COPIES_MAX, REMOTE_SMALL_SEGMENT_BYTES, REMOTE_VERIFICATION_MS_MAX,
+    RESUME_INTERVAL_MS,
+};
+use corelane_core::remote::store::StoreFault;
 
 use super::{StepError, TieredPartition, Tiering};
 use crate::shard::ShardSys;
 use crate::storage::PartitionLog;
-use crate::storage::remote::Freshness;
 use crate::task_sync::{Either, first_of};
 
 impl<S: ShardSys> TieredPartition<S> {
-    /// The copies of the local records, up to the first gap.
-    fn local_copies(&self) -> Vec<Readable> {
-        let machine = self.log.machine.borrow();
-        let history = self.log.remote_history().unwrap_or_default();
-        history.chain(machine.local_start(), machine.lineage()).collect()
-    }
-
     /// The first local segment below `end` that has a newer record than all its copies. Those have other records then,
     /// because a restore of the cluster's metadata has let a leader use an epoch twice.
-    fn first_unlike_its_copies(&self, end: Offset) -> Option<Offset> {
+    pub(super) fn first_unlike_its_copies(&self, end: Offset) -> Option<Offset> {
         let machine = self.log.machine.borrow();
         let history = self.log.remote_history().unwrap_or_default();
         let whole = machine.segments().windows(2).filter(|pair| pair[0].base >= machine.local_start());
@@ -48,35 +41,65 @@ impl<S: ShardSys> TieredPartition<S> {
     /// The start of the first local segment that must stay, if all below `wanted` may go.
     fn removable_to(&self, wanted: Offset) -> Offset {
         let confirmed = self.confirmed.borrow();
-        let last = self.local_copies().into_iter().take_while(|copy| confirmed.contains(&copy.segment.id)).last();
         let machine = self.log.machine.borrow();
-        machine.segment_start_at(last.map_or(machine.local_start(), |last| last.end).min(wanted))
+        let history = self.log.remote_history().unwrap_or_default();
+        let mut end = machine.local_start();
+        for copy in history.chain(end, machine.lineage()) {
+            end = confirmed.get(&copy.segment.id).map_or(end, |to| end.max(copy.end.min(*to)));
+            if end < copy.end || end >= wanted {
+                break;
+            }
+        }
+        machine.segment_start_at(end.min(wanted))
+    }
+
+    /// Whether the active segment should end, so that it can be uploaded and removed.
+    fn is_roll_due(&self, is_expired: bool) -> bool {
+        let log = &self.log;
+        let (active, log_end, settings) = {
+            let machine = log.machine.borrow();
+            (*machine.active(), machine.log_end(), machine.settings().clone())
+        };
+        let needs_room = settings.tiering.is_some_and(|rules| rules.copies)
+            && ((log.is_near_floor() && active.bytes >= REMOTE_SMALL_SEGMENT_BYTES)
+                || (log.lacks_space() && active.bytes >= REMOTE_FULL_DISK_ROLL_BYTES_MIN));
+        // While older segments wait for their upload, rolls would only make small ones.
+        if !(is_expired || needs_room) || self.copied_to() < active.base {
+            return false;
+        }
+        // A segment for each quiet spell would fill the list of remote segments.
+        let is_small = |bytes: u64| bytes < REMOTE_SMALL_SEGMENT_BYTES.min(settings.roll.segment_bytes / 2);
+        let history = log.remote_history().unwrap_or_default();
+        let small = history.segments().rev().take(REMOTE_RECENT_COPIES_MAX).filter(|it| is_small(it.bytes)).count();
+        needs_room || !is_small(active.bytes) || small < REMOTE_RECENT_COPIES_MAX / 2 || self.copied_to() >= log_end
     }
 }
 
 impl<S: ShardSys> Tiering<S> {
-    /// Returns the reason if a copy is missing.
+    /// Also notes why a segment stays although it has a copy.
     pub(super) async fn apply_local_retention(
         self: &Rc<Self>,
         partition: &Rc<TieredPartition<S>>,
-    ) -> Result<Option<String>, StepError> {
+    ) -> Result<(), StepError> {
         let log = &partition.log;
         if !log.is_tiered() {
             partition.confirmed.take();
-            return Ok(None);
+            partition.losses.take();
+            partition.kept.take();
+            return Ok(());
         }
         if !log.machine.borrow().has_all_epochs() {
             // A follower has no epochs for a moment while it replaces its log.
-            return Ok(partition.led_in().map(|_| {
+            partition.kept.replace(partition.led_in().map(|_| {
                 "the leader epochs do not cover the oldest records, so nothing is copied; restart this broker, and if \
                  that does not help, delete those records"
                     .to_owned()
             }));
+            return Ok(());
         }
         let file_times = log.file_times().await?;
         let expired = log.machine.borrow().locally_expired(&file_times, self.shard.sys.wall());
-        // While older segments wait for their upload, rolls would only make small ones.
-        if expired.is_some_and(|it| it.includes_active) && partition.copied_to() >= log.machine.borrow().active().base {
+        if partition.is_roll_due(expired.is_some_and(|it| it.includes_active)) {
             log.end_active_segment().await;
             self.begin_uploads(partition);
         }
@@ -88,105 +111,66 @@ impl<S: ShardSys> Tiering<S> {
         } else {
             self.leading.oldest_needed(log.key).map_or(expired_to, |needed| needed.min(expired_to))
         };
-        let mut missing = self.confirm_copies(partition, wanted).await;
-        let mut removable_to = partition.removable_to(wanted);
-        if let Some(base) = partition.first_unlike_its_copies(removable_to) {
-            removable_to = base;
-            missing = Ok(Some(format!(
+        let first = log.machine.borrow().segments()[0].base;
+        // A store that hangs must not keep the segments whose copies are confirmed.
+        let patience = async {
+            if partition.removable_to(wanted) <= first {
+                std::future::pending::<()>().await;
+            }
+            self.lose_patience(log).await;
+        };
+        let mut result = match first_of(self.confirm_copies(partition, wanted), patience).await {
+            Either::First(result) => result,
+            Either::Second(()) => Ok(()),
+        };
+        let confirmed_to = partition.removable_to(wanted);
+        let unlike = partition.first_unlike_its_copies(confirmed_to);
+        let removable_to = unlike.unwrap_or(confirmed_to);
+        if removable_to > first {
+            let (verified_to, verified) = self.verify_copies(partition, removable_to).await;
+            result = log.remove_copied_segments(&|| partition.removable_to(verified_to)).await.map_err(StepError::from)
+                .and(verified)
+                .and(result);
+        }
+        if result.is_ok() && !log.is_near_floor() && partition.is_patrol_due.take() {
+            result = self.patrol(partition).await;
+        }
+        let unlike = unlike.map(|base| {
+            format!(
                 "the copies of offset {base} and later are older than the local records, so those stay; after a restore \
                  of the cluster's metadata, consume them and delete them with `corelane records delete`"
-            )));
+            )
+        });
+        partition.kept.replace(partition.first_loss().or(unlike));
+        result
+    }
+
+    /// Returns once the store has had its time, while the disk is near its floor.
+    async fn lose_patience(&self, log: &PartitionLog<S>) {
+        let sys = &self.shard.sys;
+        while !log.is_near_floor() {
+            sys.sleep_until(sys.now().plus_ms(RESUME_INTERVAL_MS)).await;
         }
-        if removable_to > log.machine.borrow().segments()[0].base {
-            let (verified_to, absent) = self.verify_copies(partition, removable_to).await?;
-            missing = absent.map_or(missing, |absent| Ok(Some(absent)));
-            log.remove_copied_segments(&|| partition.removable_to(verified_to)).await?;
-        }
-        missing
+        sys.sleep_until(sys.now().plus_ms(REMOTE_VERIFICATION_MS_MAX)).await;
     }
 
     /// Looks at the copies below `end` once more, because days may have passed. Returns the offset up to which they are
-    /// there, and the reason if that is lower. Near the floor, the earlier look counts if the store does not answer.
-    async fn verify_copies(
-        &self,
-        partition: &TieredPartition<S>,
-        end: Offset,
-    ) -> Result<(Offset, Option<String>), StepError> {
+    /// there. Near the floor, the earlier look counts if the store does not answer.
+    async fn verify_copies(&self, partition: &TieredPartition<S>, end: Offset) -> (Offset, Result<(), StepError>) {
         let log = &partition.log;
-        let sys = &self.shard.sys;
         let mut verified_to = log.machine.borrow().local_start();
         for copy in partition.local_copies() {
             if verified_to >= end {
                 break;
             }
-            let patience = async {
-                while !log.is_near_floor() {
-                    sys.sleep_until(sys.now().plus_ms(RESUME_INTERVAL_MS)).await;
-                }
-                sys.sleep_until(sys.now().plus_ms(REMOTE_VERIFICATION_MS_MAX)).await;
-            };
-            match first_of(self.verify(log, &copy.segment), patience).await {
-                Either::First(Ok(())) => verified_to = copy.end,
-                Either::First(Err(error)) if matches!(error.fault, StoreFault::NotFound | StoreFault::Damaged) => {
-                    let is_listed = self.is_still_finished(log, &copy.segment).await?;
-                    return Ok((verified_to, is_listed.then(|| format!("{error}, so the local segment stays"))));
-                }
-                Either::First(Err(error)) if error.fault == StoreFault::NoBucket || !log.is_near_floor() => {
-                    return Err(error.into());
-                }
-                _ => break,
+            match first_of(self.look_at(partition, &copy.segment), self.lose_patience(log)).await {
+                Either::First(Ok(true)) => verified_to = copy.end,
+                Either::First(Ok(false)) => return (verified_to, Ok(())),
+                Either::First(Err(StepError::Store(error))) if error.fault != StoreFault::NoBucket && log.is_near_floor() => break,
+                Either::First(Err(error)) => return (verified_to, Err(error)),
+                Either::Second(()) => break,
             }
         }
-        Ok((end, None))
-    }
-
-    /// Reads the manifest, and the last bytes of the other two objects.
-    async fn verify(&self, log: &PartitionLog<S>, segment: &RemoteSegment) -> Result<(), StoreError> {
-        let keys = self.tier.keys(&log.topic, log.key, segment);
-        let manifest = self.tier.manifest(&keys).await?;
-        for (key, bytes) in [(keys.log, manifest.stored_log_bytes()), (keys.indexes, manifest.indexes_bytes())] {
-            if let Some(last) = bytes.checked_sub(1) {
-                self.tier.call(StoreCall::Get { key, range: Some(last..bytes), bytes_max: 1 }).await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// False if the leader has just deleted it.
-    async fn is_still_finished(&self, log: &PartitionLog<S>, segment: &RemoteSegment) -> Result<bool, StepError> {
-        let history = log.load_remote_history(Freshness::Current).await?;
-        Ok(history.get(segment.id).is_some_and(|now| now.state == segment.state))
-    }
-
-    /// Looks for the manifests of the copies below `wanted`, and of a few more. Their local segments can then make room
-    /// during an outage of the store.
-    async fn confirm_copies(
-        &self,
-        partition: &TieredPartition<S>,
-        wanted: Offset,
-    ) -> Result<Option<String>, StepError> {
-        let log = &partition.log;
-        let copies = partition.local_copies();
-        let known = partition.confirmed.take();
-        partition
-            .confirmed
-            .replace(copies.iter().map(|copy| copy.segment.id).filter(|id| known.contains(id)).collect());
-        let mut early = 0;
-        for Readable { segment, .. } in copies.iter().filter(|copy| !known.contains(&copy.segment.id)) {
-            early += usize::from(segment.start >= wanted);
-            if early > REMOTE_EARLY_CONFIRMATIONS_MAX || self.shard.stopping.get() {
-                break;
-            }
-            let key = self.tier.keys(&log.topic, log.key, segment).manifest;
-            if self.exists(&key).await? {
-                partition.confirmed.borrow_mut().insert(segment.id);
-                continue;
-            }
-            let is_missing = self.is_still_finished(log, segment).await?;
-            return Ok(is_missing.then(|| {
-                format!("the store of this node lacks {key}, so the local segment stays; all nodes need the same store")
-            }));
-        }
-        Ok(None)
+        (end, Ok(()))
     }
 }

@@ -8,36 +8,41 @@
 //! | the leader records the start of a copy | the same | – | started | a record, which is cleaned up |
 //! | it uploads the log, the indexes and the manifest | the same | the objects | started | objects, likewise |
 //! | it records the end, and reads that back | the same | the same | finished | a finished copy |
-//! | each replica reads that record, and finds the manifest | the same | the same | finished | the same |
+//! | each replica reads that record, and confirms the copy | the same | the same | finished | the same |
 //! | its local retention ends | the leader epochs alone | the same | finished | the segment or not |
 //! | the total retention ends: the leader stores a higher log start | that start | the same | finished | garbage |
 //! | it records the start of the deletion, and deletes | the same | some objects | deletion started | the same |
 //! | it records the end | the same | – | deletion finished | nothing |
 //!
-//! Each round visits every tiered log in a task of its own. Uploads run beside the visits, so a slow one delays no
-//! retention.
+//! Each round visits every tiered log in a task of its own. A visit applies the local retention. Uploads, read-backs
+//! and the total retention run beside it, each with its own permits, so one that fails or hangs delays no other.
 
+mod confirmation;
 mod deletions;
 pub(crate) mod ending;
 mod local_retention;
 pub(crate) mod log_start;
 mod marker;
 mod pace;
+mod repairs;
 mod uploads;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
+use std::mem::{Discriminant, discriminant};
 use std::rc::Rc;
 
 use corelane_core::base::{LeaderEpoch, Monotonic, Offset, Uuid};
-use corelane_core::limits::{REMOTE_VISITS_MAX, RESUME_INTERVAL_MS};
+use corelane_core::limits::{REMOTE_PATROLS_MAX, REMOTE_VISITS_MAX, RESUME_INTERVAL_MS};
 use corelane_core::partition::Leadership;
 use corelane_core::remote::history::RemoteHistory;
 use corelane_core::remote::records::RemoteRecord;
-use corelane_core::remote::segment::{RemoteSegment, SegmentChange};
+use corelane_core::remote::segment::SegmentChange;
 use corelane_core::remote::store::{StoreError, StoreFault};
 
+use self::repairs::Loss;
+use self::uploads::Unfinished;
 use crate::replication::roles::Leading;
 use crate::shard::calls::{AppendRemoteRecords, GetRemoteHistory};
 use crate::shard::topology::FIRST_SHARD;
@@ -59,6 +64,28 @@ enum StepError {
     Disk(#[from] io::Error),
 }
 
+/// The kinds of work on a log. Each reports its own failures.
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Upload(Offset),
+    Repair,
+    ReadBack,
+    LocalRetention,
+    TotalRetention,
+}
+
+impl std::fmt::Display for Step {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Upload(base) => write!(out, "the upload of the segment at offset {base}"),
+            Self::Repair => out.write_str("the repair of a remote segment"),
+            Self::ReadBack => out.write_str("the comparison of a remote segment"),
+            Self::LocalRetention => out.write_str("the local retention of a tiered log"),
+            Self::TotalRetention => out.write_str("the retention of a tiered log"),
+        }
+    }
+}
+
 /// A log that is tiered, or whose objects are still to be deleted.
 struct TieredPartition<S: ShardSys> {
     log: Rc<PartitionLog<S>>,
@@ -67,20 +94,34 @@ struct TieredPartition<S: ShardSys> {
     is_refetching: Cell<bool>,
     /// Since when this follower has lacked records, now that tiering has ended.
     lacks_since: Cell<Option<Monotonic>>,
+    is_reading_back: Cell<bool>,
+    is_expiring: Cell<bool>,
+    is_patrol_due: Cell<bool>,
     /// The leadership for which the metadata topic has been read to its end.
     caught_up_in: Cell<Option<LeaderEpoch>>,
-    /// The copies of local records that this node has seen in its store.
-    confirmed: RefCell<BTreeSet<Uuid>>,
-    /// A failed upload. Its next attempt keeps the id, so a store that refuses writes does not grow the metadata.
-    unfinished: RefCell<Option<(LeaderEpoch, RemoteSegment)>>,
+    /// The local records below it have copies. Each visit forgets it, so it only spares the uploads a long walk.
+    known_copied_to: Cell<Offset>,
+    /// The copies of local records that this node has made sure of, and the offsets up to which it has.
+    confirmed: RefCell<BTreeMap<Uuid, Offset>>,
+    /// The start and the id of the copy that the last patrol has looked at.
+    patrolled: Cell<Option<(Offset, Uuid)>>,
+    losses: RefCell<BTreeMap<(Offset, Uuid), Loss>>,
+    /// Repairs in a row whose new copy was lost at once.
+    vain_repairs: Cell<usize>,
+    /// The failed uploads, by their first offsets.
+    unfinished: RefCell<BTreeMap<Offset, Unfinished>>,
     /// The producer snapshot of the last upload, while more are due.
     snapshot: RefCell<Option<Snapshot>>,
-    /// The oldest segment that waits for its upload, and since when.
-    waiting: Cell<Option<(Offset, Monotonic)>>,
-    /// The missing copy that the last visit has reported. Readers report others.
+    /// Since when a segment has been ready for its upload, and none has succeeded.
+    waiting_since: Cell<Option<Monotonic>>,
+    /// The reason why the total retention has found a gap.
+    gap: RefCell<Option<String>>,
+    /// The reason why a local segment stays although it has a copy.
+    kept: RefCell<Option<String>>,
+    /// The one of those two that was reported last. Readers report other missing copies.
     missing: RefCell<Option<String>>,
-    /// The local failure that was logged last.
-    logged: RefCell<Option<String>>,
+    /// The local failure that was logged last, for each kind of step.
+    logged: RefCell<Vec<(Discriminant<Step>, String)>>,
 }
 
 impl<S: ShardSys> TieredPartition<S> {
@@ -91,11 +132,20 @@ impl<S: ShardSys> TieredPartition<S> {
             is_uploading: Cell::new(false),
             is_refetching: Cell::new(false),
             lacks_since: Cell::new(None),
+            is_reading_back: Cell::new(false),
+            is_expiring: Cell::new(false),
+            is_patrol_due: Cell::new(false),
             caught_up_in: Cell::new(None),
+            known_copied_to: Cell::new(Offset(0)),
             confirmed: RefCell::default(),
+            patrolled: Cell::new(None),
+            losses: RefCell::default(),
+            vain_repairs: Cell::new(0),
             unfinished: RefCell::default(),
             snapshot: RefCell::default(),
-            waiting: Cell::new(None),
+            waiting_since: Cell::new(None),
+            gap: RefCell::default(),
+            kept: RefCell::default(),
             missing: RefCell::default(),
             logged: RefCell::default(),
         })
@@ -114,14 +164,17 @@ impl<S: ShardSys> TieredPartition<S> {
     }
 
     /// The store and the metadata topic log their own failures, once for all partitions.
-    fn report(&self, step: &str, error: &StepError) {
+    fn report(&self, step: Step, error: &StepError) {
         let is_local = match error {
             StepError::Store(error) => matches!(error.fault, StoreFault::LocalFile | StoreFault::Damaged),
             StepError::Metadata(_) => false,
             StepError::Disk(_) => self.log.is_intact(),
         };
-        let text = Some(error.to_string());
-        if is_local && self.logged.replace(text.clone()) != text {
+        let entry = (discriminant(&step), error.to_string());
+        let mut logged = self.logged.borrow_mut();
+        if is_local && !logged.contains(&entry) {
+            logged.retain(|(kind, _)| *kind != entry.0);
+            logged.push(entry);
             tracing::warn!(partition = %self.log.name, %error, "{step} has failed; it is tried again");
         } else {
             tracing::debug!(partition = %self.log.name, %error, "{step} has failed");
@@ -137,8 +190,12 @@ pub(crate) struct Tiering<S: ShardSys> {
     partitions: RefCell<BTreeMap<PartitionKey, Rc<TieredPartition<S>>>>,
     /// For each data directory, so that a hanging disk holds up no other.
     visits: Vec<Rc<Semaphore>>,
+    expiries: Vec<Rc<Semaphore>>,
     uploads: Rc<Semaphore>,
     refetches: Rc<Semaphore>,
+    read_backs: Rc<Semaphore>,
+    /// Counts the patrols, which go round all logs.
+    patrols: Cell<usize>,
     paced_at: Cell<Option<Monotonic>>,
 }
 
@@ -161,8 +218,11 @@ pub(crate) fn start<S: ShardSys>(shard: &Rc<Shard<S>>, leading: &Rc<Leading<S>>)
         tier,
         partitions: RefCell::default(),
         visits: shard.directories.iter().map(|_| Rc::default()).collect(),
+        expiries: shard.directories.iter().map(|_| Rc::default()).collect(),
         uploads: Rc::default(),
         refetches: Rc::default(),
+        read_backs: Rc::default(),
+        patrols: Cell::new(0),
         paced_at: Cell::new(None),
     });
     tiering.tier.check_store.get_or_init(|| Tiering::store_check(Rc::downgrade(&tiering)));
@@ -197,6 +257,11 @@ impl<S: ShardSys> Tiering<S> {
     /// Visits all tiered logs, or only those whose disk needs room.
     async fn round(self: &Rc<Self>, is_for_all: bool) {
         let known = self.partitions.borrow().clone();
+        if is_for_all && !known.is_empty() {
+            let first = self.patrols.get() % known.len();
+            known.values().cycle().skip(first).take(REMOTE_PATROLS_MAX).for_each(|it| it.is_patrol_due.set(true));
+            self.patrols.set(first + REMOTE_PATROLS_MAX);
+        }
         let mut current = BTreeMap::new();
         for (key, log) in &self.shard.partitions.all() {
             self.shard.sys.pace_small_step().await;
@@ -231,7 +296,7 @@ impl<S: ShardSys> Tiering<S> {
             && !self.shard.stopping.get()
             && let Err(error) = Box::pin(self.tend(&partition)).await
         {
-            partition.report("the retention of a tiered log", &error);
+            partition.report(Step::LocalRetention, &error);
         }
         partition.is_visited.set(false);
     }
@@ -244,24 +309,41 @@ impl<S: ShardSys> Tiering<S> {
         let age_max_ms = if log.is_near_floor() { RESUME_INTERVAL_MS } else { self.interval_ms() } / 2;
         let loaded =
             log.load_remote_history(if is_new { Freshness::Current } else { Freshness::WithinMs(age_max_ms) }).await;
-        if loaded.is_ok() {
+        partition.known_copied_to.set(Offset(0));
+        if let Ok(history) = &loaded {
             partition.caught_up_in.set(led_in);
             self.begin_uploads(partition);
+            if let Some(epoch) = led_in.filter(|_| !partition.is_expiring.get()) {
+                partition.is_expiring.set(true);
+                let expiry = Rc::clone(self).expire(Rc::clone(partition), epoch, history.clone());
+                self.shard.sys.spawn("total retention", expiry);
+            }
+        }
+        if led_in.is_none() {
+            partition.gap.take();
         }
         self.count_copy_lag(partition);
         // An older history is enough for this, so it frees space also while the metadata topic is away.
         let removed = self.apply_local_retention(partition).await;
-        let expired = match (loaded, led_in) {
-            (Ok(history), Some(epoch)) => self.apply_total_retention(partition, epoch, history).await,
-            (loaded, _) => loaded.map(|_| None).map_err(StepError::from),
-        };
-        if let (Ok(absent), Ok(gap)) = (&removed, &expired) {
-            self.note_missing(partition, gap.clone().or_else(|| absent.clone()));
-        }
-        removed.and(expired).map(drop)
+        self.note_missing(partition);
+        removed.and(loaded.map(drop).map_err(StepError::from))
     }
 
-    fn note_missing(&self, partition: &TieredPartition<S>, missing: Option<String>) {
+    async fn expire(self: Rc<Self>, partition: Rc<TieredPartition<S>>, epoch: LeaderEpoch, history: RemoteHistory) {
+        let directory = self.shard.catalog().start.directories.index_of(&partition.log);
+        let _permit = self.expiries[directory].acquire(REMOTE_VISITS_MAX).await;
+        if self.leads(&partition, epoch) {
+            match Box::pin(self.apply_total_retention(&partition, epoch, history)).await {
+                Ok(gap) => drop(partition.gap.replace(gap)),
+                Err(error) => partition.report(Step::TotalRetention, &error),
+            }
+            self.note_missing(&partition);
+        }
+        partition.is_expiring.set(false);
+    }
+
+    fn note_missing(&self, partition: &TieredPartition<S>) {
+        let missing = partition.gap.borrow().clone().or_else(|| partition.kept.borrow().clone());
         let before = partition.missing.replace(missing.clone());
         if let Some(cause) = missing.as_ref().filter(|_| before != missing) {
             tracing::error!(partition = %partition.log.name, %cause, "a remote segment is missing");
@@ -275,7 +357,14 @@ impl<S: ShardSys> Tiering<S> {
 
     /// Whether this node still leads in `epoch`, and may go on with uploads and deletions.
     fn leads(&self, partition: &TieredPartition<S>, epoch: LeaderEpoch) -> bool {
-        partition.led_in() == Some(epoch) && !self.shard.stopping.get()
+        self.is_in_term(partition, Leadership::Ours(epoch))
+    }
+
+    /// Whether this replica still has the role and the leader epoch of `term`, and may go on with its work.
+    fn is_in_term(&self, partition: &TieredPartition<S>, term: Leadership) -> bool {
+        let log = &partition.log;
+        let is_same = log.machine.borrow().leadership() == term;
+        is_same && log.is_intact() && !log.awaits_remote_history() && !self.shard.stopping.get()
     }
 }
 

@@ -1,19 +1,22 @@
-//! A leader copies its ended segments, the oldest first.
+//! A leader copies its ended segments, the oldest first. It skips none that the log still has, because Kafka's brokers
+//! take the end of the newest copy for the end of a history without gaps.
 
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use corelane_core::base::{LeaderEpoch, Offset, Uuid};
-use corelane_core::limits::{REMOTE_PACE_INTERVAL_MS, REMOTE_UPLOADS_MAX};
-use corelane_core::partition::Segment;
+use corelane_core::limits::{REMOTE_INDEXES_BYTES_MAX, REMOTE_PACE_INTERVAL_MS, REMOTE_UPLOADS_MAX};
+use corelane_core::partition::{Leadership, Segment};
 use corelane_core::remote::history::RemoteHistory;
 use corelane_core::remote::log_start::RecordedStart;
 use corelane_core::remote::manifest::Manifest;
 use corelane_core::remote::segment::{RemoteSegment, SegmentChange, SegmentState};
-use corelane_core::remote::store::StoreCall;
+use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
+use corelane_core::remote::tags::Tag;
 
-use super::{StepError, TieredPartition, Tiering, record};
+use super::{Step, StepError, TieredPartition, Tiering, record};
 use crate::counters::remote::RemotePartitionState;
 use crate::shard::ShardSys;
 use crate::storage::PartitionLog;
@@ -21,12 +24,32 @@ use crate::storage::remote::Freshness;
 use crate::storage::remote::copy::SegmentCopy;
 use crate::task_sync::{Either, first_of};
 
+/// An upload that has not finished. Its next attempt keeps the id, so a store that refuses writes does not grow the
+/// metadata, and sends only the objects that have not arrived.
+#[derive(Clone)]
+pub(super) struct Unfinished {
+    term: Leadership,
+    segment: RemoteSegment,
+    next: NextObject,
+}
+
+#[derive(Clone)]
+enum NextObject {
+    Log,
+    Indexes,
+    /// It describes the indexes that have arrived.
+    Manifest(Bytes),
+    None,
+}
+
 impl<S: ShardSys> TieredPartition<S> {
     /// The first local offset without a copy, as far as this node knows.
     pub(super) fn copied_to(&self) -> Offset {
         let machine = self.log.machine.borrow();
         let history = self.log.remote_history().unwrap_or_default();
-        history.copied_to(machine.local_start(), machine.lineage())
+        let from = self.known_copied_to.get().max(machine.local_start());
+        self.known_copied_to.set(history.copied_to(from, machine.lineage()));
+        self.known_copied_to.get()
     }
 
     /// The leader epoch, the segment to upload in it, and that segment's end.
@@ -40,7 +63,8 @@ impl<S: ShardSys> TieredPartition<S> {
 impl<S: ShardSys> Tiering<S> {
     pub(super) fn begin_uploads(self: &Rc<Self>, partition: &Rc<TieredPartition<S>>) {
         partition.log.sync_ended_segments();
-        if partition.next_upload().is_some() && !partition.is_uploading.replace(true) {
+        let has_work = partition.next_upload().is_some() || partition.next_repair(self.shard.sys.now()).is_some();
+        if has_work && !partition.is_uploading.replace(true) {
             self.shard.sys.spawn("uploads", Rc::clone(self).upload_all(Rc::clone(partition)));
         }
     }
@@ -49,139 +73,209 @@ impl<S: ShardSys> Tiering<S> {
     async fn upload_all(self: Rc<Self>, partition: Rc<TieredPartition<S>>) {
         let log = &partition.log;
         while !self.shard.stopping.get() {
+            self.repair_all(&partition).await;
             let _permit = self.uploads.acquire(REMOTE_UPLOADS_MAX).await;
             let Some((epoch, local, end)) = partition.next_upload() else { break };
             let copied_to = partition.copied_to();
-            self.tier.counters.count(&log.topic, |totals| totals.copy_requests += 1);
-            if let Err(error) = Box::pin(self.upload(&partition, epoch, local, end)).await {
-                self.tier.counters.count(&log.topic, |totals| totals.copy_errors += 1);
-                partition.report(&format!("the upload of the segment at offset {}", local.base), &error);
-                break;
+            match self.upload(&partition, Leadership::Ours(epoch), local, end).await {
+                Ok(Some(_)) => self.count_upload(&partition, &local),
+                Ok(None) => {}
+                Err(error) => {
+                    partition.report(Step::Upload(local.base), &error);
+                    break;
+                }
             }
-            self.count_copy_lag(&partition);
             if partition.copied_to() <= copied_to {
                 break;
             }
+        }
+        if log.is_intact() {
+            self.count_copy_lag(&partition);
         }
         partition.snapshot.take();
         partition.is_uploading.set(false);
     }
 
-    async fn upload(
+    /// Returns the finished copy, unless the term has ended or the records are deleted.
+    pub(super) async fn upload(
         &self,
         partition: &TieredPartition<S>,
-        epoch: LeaderEpoch,
+        term: Leadership,
         local: Segment,
         end: Offset,
-    ) -> Result<(), StepError> {
+    ) -> Result<Option<Arc<RemoteSegment>>, StepError> {
+        let log = &partition.log;
+        self.tier.counters.count(&log.topic, |totals| totals.copy_requests += 1);
+        match Box::pin(self.copy(partition, term, local, end)).await {
+            // Retention has overtaken it.
+            Err(_) if log.machine.borrow().log_start() >= end => Ok(None),
+            Err(error) => {
+                self.tier.counters.count(&log.topic, |totals| totals.copy_errors += 1);
+                Err(error)
+            }
+            copied => copied,
+        }
+    }
+
+    async fn copy(
+        &self,
+        partition: &TieredPartition<S>,
+        term: Leadership,
+        local: Segment,
+        end: Offset,
+    ) -> Result<Option<Arc<RemoteSegment>>, StepError> {
         let log = &partition.log;
         self.check_marker().await?;
         let id = Uuid::from_random(self.shard.random_bits());
         let mut copy = log.read_for_copy(local, end, id, partition.snapshot.take()).await?;
         partition.snapshot.replace(Some((end, copy.indexes.producer_snapshot.clone())));
-        if !self.leads(partition, epoch) {
-            return Ok(());
+        if !self.is_in_term(partition, term) || copy.segment.epochs.is_empty() {
+            return Ok(None);
         }
-        copy.segment = self.record_start(partition, epoch, copy.segment).await?;
+        let started = self.record_start(partition, term, copy.segment).await?;
+        copy.segment = started.segment;
         let segment = copy.segment.clone();
-        let stored = self.store_objects(partition, epoch, copy).await;
-        // Only a follower truncates its log, so within one leadership the file has not changed.
+        let stored = self.store_objects(partition, term, copy, started.next).await;
+        // Only a follower truncates its log, and then its leader epochs change.
+        let is_unchanged =
+            matches!(term, Leadership::Ours(_)) || log.machine.borrow().lineage().shared_end(&segment) == end;
         let mut recorded = None;
-        if self.leads(partition, epoch) {
-            stored?;
-            recorded = Some(self.record_finish(log, epoch, &segment).await);
+        if self.is_in_term(partition, term) && is_unchanged && stored? {
+            recorded = Some(self.record_finish(log, term, &segment.marked(Tag::Confirmed)).await);
         }
         let history = match &recorded {
             Some(Ok(history)) => history.clone(),
             _ => log.load_remote_history(Freshness::Current).await?,
         };
-        match history.get(segment.id).map(|known| known.state) {
+        let known = history.get(segment.id).filter(|known| known.state <= SegmentState::CopyFinished).cloned();
+        match known.as_ref().map(|known| known.state) {
             Some(SegmentState::CopyFinished) => {
-                partition.confirmed.borrow_mut().insert(segment.id);
+                partition.confirmed.borrow_mut().insert(segment.id, end);
                 partition.logged.take();
                 self.tier.counters.count(&log.topic, |totals| totals.copied_bytes += segment.bytes);
                 tracing::info!(partition = %log.name, base_offset = segment.start.0, bytes = segment.bytes, id = %segment.id, "segment copied to the remote store");
             }
-            Some(SegmentState::CopyStarted) => return recorded.transpose().map(drop),
+            Some(_) => return recorded.transpose().map(|_| None),
             // Its deletion has overtaken the upload, as when the topic is deleted.
-            _ => self.delete_objects(log, &segment).await?,
+            None => self.delete_objects(log, &segment).await?,
         }
-        partition.unfinished.take();
-        Ok(())
+        partition.unfinished.borrow_mut().remove(&segment.start);
+        Ok(known)
     }
 
     /// Returns the copy that the metadata topic has as started: `new`, or the last attempt at the same records.
     async fn record_start(
         &self,
         partition: &TieredPartition<S>,
-        epoch: LeaderEpoch,
+        term: Leadership,
         new: RemoteSegment,
-    ) -> Result<RemoteSegment, StepError> {
+    ) -> Result<Unfinished, StepError> {
         let history = partition.log.remote_history().unwrap_or_default();
-        let is_repeated = |(earlier_epoch, earlier): &(LeaderEpoch, RemoteSegment)| {
-            *earlier_epoch == epoch
-                && *earlier == RemoteSegment { id: earlier.id, event_time: earlier.event_time, ..new.clone() }
+        let local_start = partition.log.machine.borrow().local_start();
+        partition.unfinished.borrow_mut().retain(|_, it| it.term == term && it.segment.end > local_start);
+        let is_repeated = |Unfinished { segment: earlier, .. }: &Unfinished| {
+            *earlier == RemoteSegment { id: earlier.id, event_time: earlier.event_time, ..new.clone() }
                 && history.get(earlier.id).is_some_and(|known| known.state == SegmentState::CopyStarted)
         };
-        if let Some((_, earlier)) = partition.unfinished.borrow().clone().filter(is_repeated) {
+        let earlier = partition.unfinished.borrow().get(&new.start).cloned();
+        if let Some(earlier) = earlier.filter(is_repeated) {
             return Ok(earlier);
         }
-        partition.unfinished.replace(Some((epoch, new.clone())));
-        record(&self.shard, &partition.log, vec![SegmentChange::Add(new.clone())]).await?;
-        Ok(new)
+        let started = Unfinished { term, segment: new.clone(), next: NextObject::Log };
+        partition.unfinished.borrow_mut().insert(new.start, started.clone());
+        record(&self.shard, &partition.log, vec![SegmentChange::Add(new)]).await?;
+        Ok(started)
     }
 
     /// DeleteRecords may have reached into the segment since its leader epochs were read.
     async fn record_finish(
         &self,
         log: &PartitionLog<S>,
-        epoch: LeaderEpoch,
+        term: Leadership,
         segment: &RemoteSegment,
     ) -> Result<RemoteHistory, StepError> {
         let _guard = log.remote_part().finishing.lock().await;
         let now = self.shard.sys.wall();
-        let start = Some(RecordedStart { epoch, offset: log.machine.borrow().log_start() });
+        let epoch = match term {
+            Leadership::Ours(epoch) => Some(epoch),
+            // A follower's log start may lag, so it must not count as that of a later leader.
+            Leadership::Theirs(_) => segment.epochs.last().map(|last| last.epoch),
+        };
+        let start = epoch.map(|epoch| RecordedStart { epoch, offset: log.machine.borrow().log_start() });
         let finish = start.filter(|it| it.offset > segment.start).and_then(|it| it.update(segment, log.node, now));
         let finish = finish.unwrap_or_else(|| segment.update(SegmentState::CopyFinished, log.node, now));
         record(&self.shard, log, vec![finish]).await
     }
 
-    /// Gives up once the leadership has ended.
+    /// Sends the objects from `next` on. Returns false once the term has ended.
     async fn store_objects(
         &self,
         partition: &TieredPartition<S>,
-        epoch: LeaderEpoch,
+        term: Leadership,
         SegmentCopy { segment, file, indexes }: SegmentCopy<S>,
-    ) -> Result<(), StepError> {
+        mut next: NextObject,
+    ) -> Result<bool, StepError> {
         let log = &partition.log;
-        let keys = self.tier.keys(&log.topic, log.key, &segment);
-        self.renew_pace().await;
-        let pace = Arc::clone(&self.shard.catalog().start.upload_pace);
-        // Other replicas remove their segments for this copy, so it must have all that they can have.
-        let offsets = log.has_other_replicas().then_some(segment.start..segment.end);
-        let mut upload =
-            pin!(self.tier.call(StoreCall::Upload { key: keys.log, file, bytes: segment.bytes, offsets, pace }));
         let sys = &self.shard.sys;
-        loop {
-            match first_of(upload.as_mut(), sys.sleep_until(sys.now().plus_ms(REMOTE_PACE_INTERVAL_MS))).await {
-                Either::First(result) => break result.map(drop)?,
-                Either::Second(()) if self.leads(partition, epoch) => self.renew_pace().await,
-                Either::Second(()) => return Ok(()),
+        let keys = self.tier.keys(&log.topic, log.key, &segment);
+        let start = segment.start;
+        let advance = |next: NextObject| {
+            if let Some(unfinished) = partition.unfinished.borrow_mut().get_mut(&start) {
+                unfinished.next = next.clone();
             }
+            next
+        };
+        if matches!(next, NextObject::Log) {
+            self.renew_pace().await;
+            let pace = Arc::clone(&self.shard.catalog().start.upload_pace);
+            // Other replicas remove their segments for this copy, so it must have all that they can have.
+            let is_shared = log.has_other_replicas() || matches!(term, Leadership::Theirs(_));
+            let offsets = is_shared.then_some(start..segment.end);
+            let call = StoreCall::Upload { key: keys.log, file, bytes: segment.bytes, offsets, pace };
+            let mut upload = pin!(self.tier.call(call));
+            loop {
+                match first_of(upload.as_mut(), sys.sleep_until(sys.now().plus_ms(REMOTE_PACE_INTERVAL_MS))).await {
+                    Either::First(result) => break result.map(drop)?,
+                    Either::Second(()) if self.is_in_term(partition, term) => self.renew_pace().await,
+                    Either::Second(()) => return Ok(false),
+                }
+            }
+            next = advance(NextObject::Indexes);
         }
-        let topic = log.topic.clone();
-        let key = log.key;
-        let (indexes, manifest) = sys.spawn_blocking(move || Manifest::build(&topic, key, &segment, &indexes)).await;
-        self.tier.call(StoreCall::Put { key: keys.indexes, contents: indexes }).await?;
-        self.tier.call(StoreCall::Put { key: keys.manifest, contents: manifest }).await?;
-        Ok(())
+        if matches!(next, NextObject::Indexes) {
+            let topic = log.topic.clone();
+            let key = log.key;
+            let build = move || Manifest::build(&topic, key, &segment, &indexes);
+            let (contents, manifest) = sys.spawn_blocking(build).await;
+            if contents.len() as u64 > REMOTE_INDEXES_BYTES_MAX {
+                let message = format!("the indexes of the local segment exceed {REMOTE_INDEXES_BYTES_MAX} bytes");
+                return Err(StoreError::new(StoreFault::LocalFile, message).into());
+            }
+            self.tier.call(StoreCall::Put { key: keys.indexes, contents }).await?;
+            next = advance(NextObject::Manifest(manifest));
+        }
+        if let NextObject::Manifest(contents) = next {
+            self.tier.call(StoreCall::Put { key: keys.manifest, contents }).await?;
+            advance(NextObject::None);
+        }
+        Ok(true)
+    }
+
+    /// Takes one segment off the lag, without a walk over the others.
+    fn count_upload(&self, partition: &TieredPartition<S>, local: &Segment) {
+        partition.waiting_since.set(Some(self.shard.sys.now()));
+        self.tier.counters.set(partition.log.key, |state| {
+            state.copy_lag_bytes = state.copy_lag_bytes.saturating_sub(local.bytes);
+            state.copy_lag_segments = state.copy_lag_segments.saturating_sub(1);
+            state.copy_due_since = partition.waiting_since.get();
+        });
     }
 
     /// Counts the segments that wait for their upload. A follower reports no lags and sizes.
     pub(super) fn count_copy_lag(&self, partition: &TieredPartition<S>) {
         let log = &partition.log;
         if partition.led_in().is_none() {
-            partition.waiting.set(None);
+            partition.waiting_since.set(None);
             let reset = |state: &mut RemotePartitionState| {
                 *state = RemotePartitionState { missing: state.missing.take(), ..RemotePartitionState::default() };
             };
@@ -190,15 +284,13 @@ impl<S: ShardSys> Tiering<S> {
         let copied_to = partition.copied_to();
         let machine = log.machine.borrow();
         let lag = machine.copy_lag(copied_to);
-        let waiting = machine.next_copy(copied_to).map(|(next, _)| {
-            let since = partition.waiting.get().filter(|(base, _)| *base == next.base);
-            since.unwrap_or((next.base, self.shard.sys.now()))
-        });
-        partition.waiting.set(waiting);
+        // The wait goes on if retention deletes the oldest segment.
+        let since = partition.waiting_since.get().unwrap_or_else(|| self.shard.sys.now());
+        partition.waiting_since.set(machine.next_copy(copied_to).map(|_| since));
         self.tier.counters.set(log.key, |state| {
             state.copy_lag_bytes = lag.bytes;
             state.copy_lag_segments = lag.segments;
-            state.copy_due_since = waiting.map(|(_, since)| since);
+            state.copy_due_since = partition.waiting_since.get();
         });
     }
 }

@@ -46,8 +46,19 @@ impl<S: Sys> RemoteCache<S> {
         Arc::clone(&self.memory.node.borrow())
     }
 
-    pub(super) fn read_ahead(&self, stream: &Stream) -> ReadAhead {
-        ReadAhead::new(self.memory.size, self.streams.borrow().len(), stream.passed_bytes.get(), self.node().quota())
+    /// The sizes within this shard's own part.
+    pub(super) fn read_ahead(&self, stream: &Stream, now: Monotonic) -> ReadAhead {
+        self.share_of(self.memory.size, stream, now)
+    }
+
+    /// The sizes with the memory that the node lends for reading ahead.
+    pub(super) fn read_far_ahead(&self, stream: &Stream, now: Monotonic) -> ReadAhead {
+        self.share_of(self.memory.size.with_loans(), stream, now)
+    }
+
+    fn share_of(&self, size: CacheSize, stream: &Stream, now: Monotonic) -> ReadAhead {
+        let readers = self.streams.borrow().iter().filter(|(other, _)| other.is_active(now)).count();
+        ReadAhead::new(size, readers, stream.passed_bytes.get(), self.node().quota())
     }
 
     pub(super) async fn permit_small_download(&self) -> Permit {
@@ -63,18 +74,17 @@ impl<S: Sys> RemoteCache<S> {
     }
 
     /// Reserves memory for reading ahead, if that delays no reader that waits.
-    pub(super) fn reserve_ahead(&self, bytes: u64, now: Monotonic) -> Option<Reservation> {
-        let is_free = !self.quota_queue.is_locked() && self.node().is_within_quota(now);
-        is_free.then(|| self.reserve_within(bytes, self.memory.size.ahead_bytes()))?
+    pub(super) fn reserve_ahead(&self, bytes: u64, may_borrow: bool, now: Monotonic) -> Option<Reservation> {
+        if self.quota_queue.is_locked() || self.memory_queue.is_locked() || !self.node().is_within_quota(now) {
+            return None;
+        }
+        let own = self.reserve_over_passed(bytes, self.memory.size.ahead_bytes());
+        own.or_else(|| may_borrow.then(|| self.memory.borrow_ahead(bytes))?)
     }
 
     /// Reserves memory for a reader that waits, if it is there now.
     pub(super) fn reserve_at_once(&self, bytes: u64) -> Option<Reservation> {
-        self.reserve_within(bytes, self.memory.size.bytes)
-    }
-
-    fn reserve_within(&self, bytes: u64, bytes_max: u64) -> Option<Reservation> {
-        (!self.memory_queue.is_locked()).then(|| self.reserve_over_passed(bytes, bytes_max))?
+        (!self.memory_queue.is_locked()).then(|| self.reserve_over_passed(bytes, self.memory.size.bytes))?
     }
 
     fn reserve_over_passed(&self, bytes: u64, bytes_max: u64) -> Option<Reservation> {

@@ -10,6 +10,7 @@ use corelane_core::log::index::{OffsetIndex, TimeIndex};
 use corelane_core::log::names::SegmentFileKind;
 use corelane_core::log::recovery::{IndexFiles, ScanDepth, SegmentScan};
 use corelane_core::partition::Segment;
+use corelane_core::record::{BatchHeader, EndMarker};
 use corelane_core::remote::manifest::SegmentIndexes;
 use corelane_core::remote::outcomes::later_commits;
 use corelane_core::remote::segment::{RemoteSegment, SegmentState};
@@ -50,20 +51,13 @@ impl<S: Sys> PartitionLog<S> {
         let producer_snapshot = self.snapshot_at(end, earlier).await?;
         // No segment is removed or moved meanwhile, so a missing transaction index means that there is none.
         let _guard = self.maintenance.lock().await;
-        if !self.machine.borrow().segments().contains(&local) {
+        if !self.has_segment(&local) {
             return Err(io::Error::new(io::ErrorKind::NotFound, "the segment has changed or is deleted"));
         }
         let file = self.open_own(local.base, SegmentFileKind::Log).await?;
         let offsets = self.read_whole(local.base, SegmentFileKind::OffsetIndex).await?;
         let times = self.read_whole(local.base, SegmentFileKind::TimeIndex).await?;
-        let transactions = match self.writer.transaction_indexes.bytes_of(local.base) {
-            Some(bytes) => {
-                let index = self.open_own(local.base, SegmentFileKind::TransactionIndex).await?;
-                let bytes = usize::try_from(bytes).map_err(io::Error::other)?;
-                Some(self.sys.read_at(&index, FilePosition(0), bytes).await?)
-            }
-            None => None,
-        };
+        let transactions = self.read_transaction_index(local.base).await?;
         let aborted_later = self.aborted(end, end, end).await?;
         let snapshot = producer_snapshot.clone();
         let prepare = move || (without_padding(local, &offsets, &times), later_commits(&snapshot, end, &aborted_later));
@@ -86,6 +80,36 @@ impl<S: Sys> PartitionLog<S> {
         let leader_epochs = Bytes::from(all_epochs.to_text());
         let indexes = SegmentIndexes { offsets, times, producer_snapshot, leader_epochs, transactions, later_commits };
         Ok(SegmentCopy { segment, file, indexes })
+    }
+
+    pub(crate) fn has_segment(&self, segment: &Segment) -> bool {
+        let machine = self.machine.borrow();
+        let segments = machine.segments();
+        segments.binary_search_by_key(&segment.base, |it| it.base).is_ok_and(|index| segments[index] == *segment)
+    }
+
+    pub(super) async fn read_transaction_index(&self, base: Offset) -> io::Result<Option<Bytes>> {
+        let Some(bytes) = self.writer.transaction_indexes.bytes_of(base) else { return Ok(None) };
+        let index = self.open_own(base, SegmentFileKind::TransactionIndex).await?;
+        self.sys.read_at(&index, FilePosition(0), usize::try_from(bytes).map_err(io::Error::other)?).await.map(Some)
+    }
+
+    /// Walks over the batches of an ended segment, without verifying their checksums.
+    pub(super) async fn scan_headers(
+        &self,
+        segment: &Segment,
+        mut on_batch: &mut dyn FnMut(&BatchHeader, Option<EndMarker>),
+    ) -> io::Result<()> {
+        let file = self.open_own(segment.base, SegmentFileKind::Log).await?;
+        let depth = ScanDepth { from: Offset(i64::MIN), checksums_from: Offset(i64::MAX) };
+        let no_indexes = IndexFiles { offsets: &[], times: &[] };
+        let options = self.machine.borrow().settings().index;
+        let mut scan = SegmentScan::new(segment.base, FilePosition(segment.bytes), depth, options, no_indexes);
+        scan_batches(&self.sys, &file, &mut scan, &mut on_batch).await?;
+        match scan.damage() {
+            Some(damage) => Err(io::Error::other(format!("the segment at {} is corrupt: {}", segment.base, damage.kind))),
+            None => Ok(()),
+        }
     }
 
     /// Opens a file that the log does not keep.
@@ -142,22 +166,13 @@ impl<S: Sys> PartitionLog<S> {
                 break;
             }
         }
-        let settings = self.machine.borrow().settings().clone();
-        producers.set_limit(settings.producers_max);
+        producers.set_limit(self.machine.borrow().settings().producers_max);
         producers.expect_history(end, self.sys.wall());
         for segment in &segments[first..] {
-            let file = self.open_own(segment.base, SegmentFileKind::Log).await?;
-            let depth = ScanDepth { from: Offset(i64::MIN), checksums_from: Offset(i64::MAX) };
-            let no_indexes = IndexFiles { offsets: &[], times: &[] };
-            let mut scan =
-                SegmentScan::new(segment.base, FilePosition(segment.bytes), depth, settings.index, no_indexes);
-            scan_batches(&self.sys, &file, &mut scan, &mut |header, marker| {
+            self.scan_headers(segment, &mut |header, marker| {
                 producers.replay(header, marker);
             })
             .await?;
-            if let Some(damage) = scan.damage() {
-                return Err(io::Error::other(format!("the segment at {} is corrupt: {}", segment.base, damage.kind)));
-            }
         }
         Ok(self.sys.spawn_blocking(move || producers.to_snapshot()).await)
     }

@@ -42,10 +42,18 @@ struct Download {
     answer: Rc<Slot<(Result<Bytes, StoreError>, Reservation)>>,
 }
 
+/// A segment whose manifest is on its way.
+struct Opening {
+    readable: Readable,
+    answer: Rc<Slot<Result<OpenSegment, ReadFailure>>>,
+}
+
 pub(super) struct Downloader<S: Sys> {
     log: Rc<PartitionLog<S>>,
     tier: Rc<RemoteTier<S>>,
     stream: Rc<Stream>,
+    /// The segments after the one that is being read.
+    opening: RefCell<VecDeque<Opening>>,
     queue: RefCell<VecDeque<Download>>,
     /// The number and the decoded size of the ranges that are queued or being verified.
     pending: Cell<(usize, u64)>,
@@ -54,8 +62,8 @@ pub(super) struct Downloader<S: Sys> {
 impl<S: Sys> Downloader<S> {
     pub(super) fn new(log: &Rc<PartitionLog<S>>, stream: &Rc<Stream>) -> Self {
         let tier = Rc::clone(&log.remote_part().tier);
-        let (queue, pending) = Default::default();
-        Self { log: Rc::clone(log), tier, stream: Rc::clone(stream), queue, pending }
+        let (opening, queue, pending) = Default::default();
+        Self { log: Rc::clone(log), tier, stream: Rc::clone(stream), opening, queue, pending }
     }
 
     /// Runs until the stream is closed.
@@ -89,7 +97,9 @@ impl<S: Sys> Downloader<S> {
         let mut from = stream.end();
         loop {
             let is_wanted = || self.is_needed() || stream.passed_bytes.get() > 0;
+            stream.is_at_end.set(!log.machine.borrow().is_remote(from));
             stream.until(|| is_wanted() && log.machine.borrow().is_remote(from)).await;
+            stream.is_at_end.set(false);
             let reading = match self.open(from).await {
                 Ok(reading) => Rc::new(reading),
                 Err(failure) => {
@@ -123,7 +133,20 @@ impl<S: Sys> Downloader<S> {
     }
 
     async fn open(&self, from: Offset) -> Result<Reading, ReadFailure> {
-        let segment = self.log.open_remote(self.find_segment(from).await?, from).await?;
+        let readable = self.find_segment(from).await?;
+        let early = self.opening.borrow_mut().pop_front().filter(|it| it.readable == readable);
+        if early.is_none() {
+            self.opening.take();
+        }
+        self.open_ahead(&readable);
+        let opened = match early {
+            Some(early) => early.answer.take().await.ok(),
+            None => None,
+        };
+        let segment = match opened {
+            Some(segment) => segment,
+            None => self.log.open_remote(readable, from).await?,
+        };
         let base = segment.readable.segment.start;
         let log_bytes = segment.manifest.log_bytes();
         let mut entry = None;
@@ -138,6 +161,26 @@ impl<S: Sys> Downloader<S> {
         Ok(Reading { segment, assembler, carried: RefCell::new(self.tier.cache.memory.nothing()) })
     }
 
+    /// Asks for the manifests of the segments after `current`, as far as its reader is read ahead. Small segments would
+    /// otherwise cost a round trip each.
+    fn open_ahead(&self, current: &Readable) {
+        let Self { log, stream, .. } = self;
+        let ahead_bytes = self.tier.cache.read_ahead(stream, log.sys.now()).ahead_bytes;
+        let history = log.remote_history().unwrap_or_default();
+        let mut opening = self.opening.borrow_mut();
+        while opening.len() < REMOTE_RANGES_MAX
+            && current.segment.bytes + opening.iter().map(|it| it.readable.segment.bytes).sum::<u64>() < ahead_bytes
+        {
+            let from = opening.back().map_or(current.end, |last| last.readable.end);
+            let next = history.find(from, log.machine.borrow().lineage());
+            let Some(readable) = next.filter(|_| log.machine.borrow().is_remote(from)) else { return };
+            let answer = Rc::new(Slot::default());
+            opening.push_back(Opening { readable: readable.clone(), answer: Rc::clone(&answer) });
+            let owner = Rc::clone(log);
+            log.sys.spawn("remote manifest", async move { answer.fill(owner.open_remote(readable, from).await) });
+        }
+    }
+
     /// Waits until the range at `position` is wanted, and has memory and quota. `None` if the rest of the segment is
     /// not part of the log.
     async fn admit(&self, reading: &Reading, position: u64) -> Option<(StoredRange, Reservation)> {
@@ -147,15 +190,19 @@ impl<S: Sys> Downloader<S> {
             length(&range.original) + if manifest.is_compressed() { length(&range.stored) } else { 0 }
         };
         while !self.is_needed() && !reading.assembler.borrow().is_done() {
-            let ahead = tier.cache.read_ahead(stream);
-            let range = manifest.locate(position..position + ahead.range_bytes);
+            let now = log.sys.now();
+            let own = tier.cache.read_ahead(stream, now);
+            let far = tier.cache.read_far_ahead(stream, now);
             let (count, bytes) = self.pending.get();
-            if count < REMOTE_RANGES_MAX
-                && stream.unread_bytes() + bytes + length(&range.original) <= ahead.ahead_bytes
-                && let Some(memory) = tier.cache.reserve_ahead(memory_bytes(&range), log.sys.now())
-            {
-                tier.cache.node().charge_quota(length(&range.stored), log.sys.now());
-                return Some((range, memory));
+            for (ahead, may_borrow) in [(far, far != own), (own, false)] {
+                let range = manifest.locate(position..position + ahead.range_bytes);
+                if count < REMOTE_RANGES_MAX
+                    && stream.unread_bytes() + bytes + length(&range.original) <= ahead.ahead_bytes
+                    && let Some(memory) = tier.cache.reserve_ahead(memory_bytes(&range), may_borrow, now)
+                {
+                    tier.cache.node().charge_quota(length(&range.stored), now);
+                    return Some((range, memory));
+                }
             }
             stream.changed.next().await;
         }
@@ -163,7 +210,8 @@ impl<S: Sys> Downloader<S> {
             return None;
         }
         first_of(stream.until(|| stream.is_searched.get()), tier.cache.await_quota(&log.sys)).await;
-        let next = || manifest.locate(reading.assembler.borrow().next_range(tier.cache.read_ahead(stream).range_bytes));
+        let range_bytes = tier.cache.read_ahead(stream, log.sys.now()).range_bytes;
+        let next = || manifest.locate(reading.assembler.borrow().next_range(range_bytes));
         let range = next();
         tier.cache.node().charge_quota(length(&range.stored), log.sys.now());
         if let Some(memory) = tier.cache.reserve_at_once(memory_bytes(&range)) {

@@ -92,6 +92,14 @@ impl Memory {
         (may_borrow && node.borrow(bytes - own, self.size.overdraft_bytes)).then(|| self.take(own, bytes - own))
     }
 
+    /// Borrows for reading ahead, unless a reader of any shard waits for the overdraft.
+    pub(super) fn borrow_ahead(self: &Rc<Self>, bytes: u64) -> Option<Reservation> {
+        let add = |lent: u64| Some(lent + bytes).filter(|lent| *lent <= self.size.ahead_loan_bytes());
+        let node = self.node.borrow();
+        let is_given = !self.is_overdraft_wanted() && node.borrowed_bytes.fetch_update(Relaxed, Relaxed, add).is_ok();
+        is_given.then(|| self.take(0, bytes))
+    }
+
     pub(super) fn is_overdraft_wanted(&self) -> bool {
         self.node.borrow().is_overdraft_wanted.load(Relaxed)
     }
@@ -163,6 +171,18 @@ mod tests {
         assert!(shards[63].borrow(8 * MIB, true).is_some());
         drop(loans);
         assert_eq!(node.borrowed_bytes.load(Relaxed) + shards.iter().map(|it| it.used_bytes()).sum::<u64>(), 0);
+    }
+
+    #[test]
+    fn reading_ahead_takes_half_of_the_overdraft_and_gives_way() {
+        let shard = Memory::new(CacheSize::new(128 * MIB, 64));
+        let mut loans: Vec<_> = (0..8).filter_map(|_| shard.borrow_ahead(4 * MIB)).collect();
+        assert_eq!(loans.len(), 4);
+        assert!(shard.borrow(30 * MIB, true).is_none());
+        loans.pop();
+        assert!(shard.borrow_ahead(4 * MIB).is_none(), "a reader waits");
+        drop(loans);
+        assert!(shard.borrow(30 * MIB, true).is_some());
     }
 
     #[test]

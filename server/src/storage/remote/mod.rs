@@ -11,6 +11,7 @@ pub(crate) mod lost_markers;
 pub(crate) mod memory;
 pub(crate) mod objects;
 pub(in crate::storage) mod offsets;
+mod read_back;
 mod stream;
 pub(in crate::storage) mod takeover;
 

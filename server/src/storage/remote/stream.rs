@@ -69,6 +69,8 @@ pub(super) struct Stream {
     pub(super) awaits_aborts: Cell<bool>,
     /// A search by time waits for it. As in Kafka, the fetch quota does not delay that.
     pub(super) is_searched: Cell<bool>,
+    /// All remote records from its start on have been requested.
+    pub(super) is_at_end: Cell<bool>,
     pub(super) phase: RefCell<Phase>,
     /// Wakes the task of the stream.
     pub(super) changed: Signal,
@@ -90,6 +92,7 @@ impl Stream {
             aborts_wanted_to: Cell::new(from),
             awaits_aborts: Cell::new(false),
             is_searched: Cell::new(false),
+            is_at_end: Cell::new(false),
             phase: RefCell::new(Phase::Working),
             changed: Signal::default(),
         })
@@ -106,6 +109,12 @@ impl Stream {
     /// A reader waits for the next run.
     pub(super) fn is_starving(&self) -> bool {
         self.reached.get() >= self.end.get()
+    }
+
+    /// Whether it will soon download more, and so needs a share of the cache.
+    pub(super) fn is_active(&self, now: Monotonic) -> bool {
+        let has_reader = self.is_starving() || now < self.asked_at.get().plus_ms(REMOTE_STALLED_MS);
+        has_reader && !self.is_at_end.get() && matches!(*self.phase.borrow(), Phase::Working)
     }
 
     pub(super) fn unread_bytes(&self) -> u64 {
