@@ -5,6 +5,9 @@ use super::PEER_TIMEOUT_MS;
 /// Remote segments that a node holds in memory, at about 400 bytes each. Beyond it, the node begins no upload.
 pub const REMOTE_SEGMENTS_MAX: usize = 1_000_000;
 
+/// From this number on, the health report warns of that limit.
+pub const REMOTE_SEGMENTS_WARNING: usize = REMOTE_SEGMENTS_MAX / 5 * 4;
+
 /// Beyond this the node stops reading. Other brokers may add segments after it has reached the limit above.
 pub const REMOTE_SEGMENTS_READ_MAX: usize = 4 * REMOTE_SEGMENTS_MAX;
 

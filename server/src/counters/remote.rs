@@ -143,6 +143,8 @@ pub(crate) struct RemoteCounters {
     pub(crate) first_check: RefCell<Option<Result<bool, String>>>,
     /// Only shard 0 reads and writes the metadata topic.
     pub(crate) metadata_failing: RefCell<Option<Failing>>,
+    /// The remote segments that the node held in memory at its last append to that topic.
+    pub(crate) listed_segments: Cell<usize>,
     /// The tiering service removes the entries of logs that are gone.
     pub(crate) partitions: RefCell<BTreeMap<PartitionKey, RemotePartitionState>>,
     /// By topic name; likewise.

@@ -154,10 +154,13 @@ impl<S: ShardSys> RemoteMetadata<S> {
 
     async fn write(&self, index: PartitionIndex, mut records: &[RemoteRecord]) -> Outcome {
         let adds = records.iter().filter(|record| matches!(record.change, SegmentChange::Add(_))).count();
+        if let Some(tier) = &self.shard.remote_tier {
+            tier.counters.listed_segments.set(self.segments());
+        }
         if adds > 0 && self.segments() + adds > REMOTE_SEGMENTS_MAX {
             return Err(MetadataUnavailable(format!(
                 "{METADATA_TOPIC} lists {REMOTE_SEGMENTS_MAX} remote segments, and a broker holds no more; lower the \
-                 retention of tiered topics, and raise their segment.bytes"
+                 retention of tiered topics, and raise their segment.bytes and local.retention.ms"
             )));
         }
         while !records.is_empty() {

@@ -23,6 +23,7 @@ pub(super) fn collect<S: ShardSys>(shard: &Shard<S>) -> Option<Remote> {
         foreign: counters.foreign.borrow().as_ref().map(outage),
         metadata: counters.metadata_failing.borrow().as_ref().map(outage),
         is_metadata_expiring: is_metadata_expiring(&catalog),
+        listed_segments: counters.listed_segments.get() as u64,
         ..Remote::default()
     };
     for (key, state) in &*counters.partitions.borrow() {

@@ -202,6 +202,6 @@ impl<S: ShardSys> Tiering<S> {
         let mut later = history.segments().rev().take_while(|it| it.start > lost.start);
         let newest = later.find(|it| it.state == SegmentState::CopyFinished && it.broker != log.node);
         let Some(newest) = newest else { return Ok(false) };
-        self.exists(&self.tier.keys(&log.topic, log.key, newest).manifest).await
+        self.tier.has(self.tier.keys(&log.topic, log.key, newest).manifest).await
     }
 }

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use corelane_core::base::NodeId;
-use corelane_core::limits::{REMOTE_METADATA_WARNING_MS, REMOTE_STORE_WARNING_MS, REPORT_TEXT_BYTES_MAX};
+use corelane_core::limits::{
+    REMOTE_METADATA_WARNING_MS, REMOTE_SEGMENTS_MAX, REMOTE_SEGMENTS_WARNING, REMOTE_STORE_WARNING_MS,
+    REPORT_TEXT_BYTES_MAX,
+};
 use corelane_core::remote::METADATA_TOPIC;
 
 use super::finding::{counted, named};
@@ -22,6 +25,8 @@ json_struct! {
         metadata: Option<Outage>,
         /// That topic has compaction or a finite retention on this broker.
         is_metadata_expiring: bool,
+        /// The remote segments that the broker holds in memory.
+        listed_segments: u64,
         /// A needed object is absent or corrupt.
         missing: Affected,
         /// One of those objects.
@@ -71,6 +76,7 @@ impl Remote {
             }
         }
         self.is_metadata_expiring |= other.is_metadata_expiring;
+        self.listed_segments = self.listed_segments.max(other.listed_segments);
         self.missing.merge(&other.missing);
         self.behind.merge(&other.behind);
         self.diverged.merge(&other.diverged);
@@ -176,6 +182,18 @@ fn add_metadata(nodes: &BTreeMap<NodeId, &Broker>, found: &mut Vec<Finding>) {
             &format!("Uploads stop, and consumers of old records may wait.{}", error(&outage.cause)),
             "Its topic needs leaders, enough replicas in sync, and ACLs for the brokers. This shows it:",
             &format!("topics describe {METADATA_TOPIC}"),
+        ));
+    }
+    let is_long = |count: &u64| *count >= REMOTE_SEGMENTS_WARNING as u64;
+    if let Some((ids, count)) = having(nodes, &|it| Some(it.listed_segments).filter(is_long)) {
+        found.push(Finding::new(
+            Kind::RemoteMetadataUnavailable,
+            &ids,
+            &format!("The list of remote segments is nearly full on {}", named("broker", &ids)),
+            &format!("It has {count} segments. At {REMOTE_SEGMENTS_MAX}, uploads stop."),
+            "Raise segment.bytes, segment.ms and local.retention.ms of the tiered topics, so that they make fewer \
+             segments. This counts them:",
+            "tiered verify --config FILE",
         ));
     }
     if let Some((ids, ())) = having(nodes, &|it| it.is_metadata_expiring.then_some(())) {

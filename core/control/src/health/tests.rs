@@ -87,6 +87,7 @@ fn each_fault_gives_one_finding() {
         (|it| it.quorum = Quorum::Lost, "No controller answers"),
         (|it| it.quorum = led(3, &ALL[2..]), "Voter 3 is away"),
         (|it| it.quorum = led(2, &[]), "only 2 voters"),
+        (|it| remote(it).listed_segments = 800_000, "list of remote segments is nearly full"),
         (|it| it.partitions.add("t", NodeId::NONE, &ALL, &[]), "1 partition without a leader"),
         (|it| it.partitions.add("t", NodeId(1), &ALL, &ALL[1..]), "1 partition out of sync"),
         (|it| it.partitions.add("t", NodeId(1), &ALL[..1], &[]), "1 topic with one replica"),
