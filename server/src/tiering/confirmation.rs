@@ -76,7 +76,7 @@ impl<S: ShardSys> Tiering<S> {
         let due = sound.partition_point(|copy| copy.segment.start < wanted);
         for Readable { segment, .. } in sound.iter().take(due + REMOTE_EARLY_CONFIRMATIONS_MAX) {
             let manifest = self.tier.keys(&log.topic, log.key, segment).manifest;
-            let is_found = !partition.is_lost(segment) && self.tier.has(manifest).await?;
+            let is_found = !partition.is_lost(segment) && self.exists(&manifest).await?;
             if self.shard.stopping.get() || !(is_found || self.look_at(partition, segment).await?) {
                 break;
             }

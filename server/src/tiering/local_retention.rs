@@ -128,7 +128,10 @@ impl<S: ShardSys> Tiering<S> {
         let removable_to = unlike.unwrap_or(confirmed_to);
         if removable_to > first {
             let (verified_to, verified) = self.verify_copies(partition, removable_to).await;
-            result = log.remove_copied_segments(&|| partition.removable_to(verified_to)).await.map_err(StepError::from)
+            result = log
+                .remove_copied_segments(&|| partition.removable_to(verified_to))
+                .await
+                .map_err(StepError::from)
                 .and(verified)
                 .and(result);
         }
@@ -166,7 +169,11 @@ impl<S: ShardSys> Tiering<S> {
             match first_of(self.look_at(partition, &copy.segment), self.lose_patience(log)).await {
                 Either::First(Ok(true)) => verified_to = copy.end,
                 Either::First(Ok(false)) => return (verified_to, Ok(())),
-                Either::First(Err(StepError::Store(error))) if error.fault != StoreFault::NoBucket && log.is_near_floor() => break,
+                Either::First(Err(StepError::Store(error)))
+                    if error.fault != StoreFault::NoBucket && log.is_near_floor() =>
+                {
+                    break;
+                }
                 Either::First(Err(error)) => return (verified_to, Err(error)),
                 Either::Second(()) => break,
             }

@@ -157,7 +157,8 @@ impl<S: ShardSys> Tiering<S> {
             return Ok(true);
         };
         let is_unlike = partition.first_unlike_its_copies(Offset(i64::MAX)).is_some_and(|base| base < copy.end);
-        if is_unlike || !(partition.led_in().is_some() || loss.was_here || self.has_later_copy(partition, copy).await?) {
+        if is_unlike || !(partition.led_in().is_some() || loss.was_here || self.has_later_copy(partition, copy).await?)
+        {
             return Ok(false);
         }
         let (local_start, log_start) = {
@@ -186,7 +187,8 @@ impl<S: ShardSys> Tiering<S> {
         }
         // Otherwise it has earlier records, and a backup may bring them back. Readers prefer the copy that starts later.
         if copy.start.max(log_start) >= local_start {
-            let deletion = listed.marked(Tag::Replaced).update(SegmentState::DeletionStarted, log.node, self.shard.sys.wall());
+            let deletion =
+                listed.marked(Tag::Replaced).update(SegmentState::DeletionStarted, log.node, self.shard.sys.wall());
             record(&self.shard, log, vec![deletion]).await?;
         }
         partition.vain_repairs.set(0);
@@ -202,6 +204,6 @@ impl<S: ShardSys> Tiering<S> {
         let mut later = history.segments().rev().take_while(|it| it.start > lost.start);
         let newest = later.find(|it| it.state == SegmentState::CopyFinished && it.broker != log.node);
         let Some(newest) = newest else { return Ok(false) };
-        self.tier.has(self.tier.keys(&log.topic, log.key, newest).manifest).await
+        self.exists(&self.tier.keys(&log.topic, log.key, newest).manifest).await
     }
 }

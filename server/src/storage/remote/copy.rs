@@ -107,7 +107,9 @@ impl<S: Sys> PartitionLog<S> {
         let mut scan = SegmentScan::new(segment.base, FilePosition(segment.bytes), depth, options, no_indexes);
         scan_batches(&self.sys, &file, &mut scan, &mut on_batch).await?;
         match scan.damage() {
-            Some(damage) => Err(io::Error::other(format!("the segment at {} is corrupt: {}", segment.base, damage.kind))),
+            Some(damage) => {
+                Err(io::Error::other(format!("the segment at {} is corrupt: {}", segment.base, damage.kind)))
+            }
             None => Ok(()),
         }
     }
