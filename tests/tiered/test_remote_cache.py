@@ -1,5 +1,7 @@
 """Downloads delay no other partition, waste little, and stay within their memory and their quota."""
 
+import contextlib
+import threading
 import time
 
 import pytest
@@ -11,7 +13,7 @@ from harness.monitoring import scraped
 from harness.object_stores import S3Mock
 from harness.session import Session, until_ready
 from harness.waiting import until
-from tiered.logs import BROKER_RESOURCE, LOCAL_START, QUICK_TIERING, SEGMENT_RECORDS, Log, alter, value_at
+from tiered.logs import BROKER_RESOURCE, LOCAL_START, QUICK_TIERING, SEGMENT_BYTES, SEGMENT_RECORDS, Log, alter, value_at
 
 REQUEST_TIMED_OUT = 7
 KAFKA_STORAGE_ERROR = 56
@@ -128,6 +130,45 @@ def test_a_replay_downloads_little_more_than_it_delivers(node, bucket, topic):
     before = bucket.bytes_sent
     delivered_bytes = replay(log, 1, value_bytes)
     assert delivered_bytes <= bucket.bytes_sent - before <= 1.1 * delivered_bytes
+
+
+def test_readers_that_have_ended_leave_the_cache_to_a_replay(brokers):
+    segment_bytes = 8 * MIB
+    value_bytes = [500_000] * 16
+    with S3Mock() as bucket:
+        broker = brokers.create("corelane-1", **QUICK_TIERING | bucket.settings() | {CACHE: 16 * MIB}).start()
+        large = Log.create(broker, "large", internal_segment_bytes=segment_bytes, max_message_bytes=segment_bytes)
+        wide = Log.create(broker, "wide", 40)
+        fill_cold(large, 1, value_bytes, segment_bytes)
+        fill_cold(wide, 40, [100], SEGMENT_BYTES)
+        replay(wide, 40, [100])
+        before = bucket.requests["GET"]
+        replay(large, 1, value_bytes)
+        assert bucket.requests["GET"] - before <= 12
+        broker.stop()
+
+
+def test_small_segments_are_opened_side_by_side(node, bucket, topic):
+    log = Log.create(node, topic)
+    end = log.fill(12)
+    log.await_tiered()
+    # Neither manifest is answered before the other is asked for.
+    names = [f"/{number * SEGMENT_RECORDS:020}-" for number in (7, 8)]
+    together = threading.Barrier(len(names), timeout=10)
+
+    def gather(request, body, answer):
+        if request.endswith("manifest") and any(name in request for name in names):
+            with contextlib.suppress(threading.BrokenBarrierError):
+                together.wait()
+        return answer(body)
+
+    passing = bucket.proxy
+    bucket.proxy = gather
+    try:
+        log.check(0, end)
+    finally:
+        bucket.proxy = passing
+    assert not together.broken
 
 
 @pytest.mark.full_only
