@@ -16,7 +16,7 @@ use corelane_core::partition::Leadership;
 use corelane_core::remote::METADATA_TOPIC;
 use corelane_core::replication::{Refetch, ReplicaOffsets};
 
-use super::{StepError, TieredPartition, Tiering};
+use super::{Step, StepError, TieredPartition, Tiering};
 use crate::replication::peer::Peer;
 use crate::shard::ShardSys;
 use crate::storage::PartitionLog;
@@ -64,7 +64,7 @@ impl<S: ShardSys> Tiering<S> {
         let partition = Rc::clone(partition);
         self.shard.sys.spawn_as(Class::Background, "refetch", async move {
             if let Err(error) = Box::pin(this.refetch(&partition)).await {
-                partition.report("fetching the records that this replica lacks", &StepError::Disk(error));
+                partition.report(Step::Refetch, &StepError::Disk(error));
             }
             partition.is_refetching.set(false);
         });

@@ -70,6 +70,7 @@ enum Step {
     Upload(Offset),
     Repair,
     ReadBack,
+    Refetch,
     LocalRetention,
     TotalRetention,
 }
@@ -80,6 +81,7 @@ impl std::fmt::Display for Step {
             Self::Upload(base) => write!(out, "the upload of the segment at offset {base}"),
             Self::Repair => out.write_str("the repair of a remote segment"),
             Self::ReadBack => out.write_str("the comparison of a remote segment"),
+            Self::Refetch => out.write_str("fetching the records that this replica lacks"),
             Self::LocalRetention => out.write_str("the local retention of a tiered log"),
             Self::TotalRetention => out.write_str("the retention of a tiered log"),
         }
