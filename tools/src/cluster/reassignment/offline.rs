@@ -30,14 +30,14 @@ impl Survey {
     /// Fails if these changes do not replace all offline replicas.
     pub(crate) fn check_rebuilt(&self, changes: &[Change]) -> Result<(), Failure> {
         let left = self.offline_after(changes);
-        let Some(&(index, id)) = left.first() else { return Ok(()) };
-        let failure = if self.awaiting_repair.contains(&self.names[index]) {
+        let awaits_repair = |index: usize| self.awaiting_repair.contains(&self.names[index]);
+        // A last copy matters most.
+        let Some(&(index, id)) = left.iter().min_by_key(|it| !awaits_repair(it.0)) else { return Ok(()) };
+        let failure = if awaits_repair(index) {
             self.lacks_source(index)
         } else {
-            Failure::new(format!("no other broker can take the replica of {} on broker {id}", self.names[index])).remedy(
-                "Add a broker or free some space. Or replace the disk, or take it out of log.dirs, and start that broker \
-                 again; it then fetches its replicas.",
-            )
+            Failure::new(format!("no other broker can take the replica of {} on broker {id}", self.names[index]))
+                .remedy("Add a broker or free some space. Or repair the disk, and start that broker again.")
         };
         Err(failure.during(&format!("{} cannot be rebuilt", counted(left.len(), "offline replica"))))
     }
