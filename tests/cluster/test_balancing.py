@@ -83,6 +83,7 @@ def test_a_fourth_node_gets_its_share_and_then_the_vote_of_the_active_controller
     until_equal(lambda: (sorted(shares(new)), new.voters()), (staying, staying))
     assert "was removed from its cluster" in refusal(leaving)
 
+    until("the keys are rotated", lambda: "Old keys" not in corelane("cluster", "status", "-b", new.address).stdout)
     new.join_file = new.directory / "join.key"
     machines.add({**STEADY, "node.id": leaving.node_id}).join(new)
 
