@@ -5,6 +5,7 @@ mod brokers;
 mod early_fencing;
 mod healer;
 mod history;
+mod keys;
 mod maintenance;
 mod mover;
 mod partitions;
