@@ -139,7 +139,8 @@ def test_metrics_have_kafkas_names_and_measure_the_same(broker, toolbox, tmp_pat
         t = Player(program, broker, topic)
         # All records fit into one batch, which the end of the run sends.
         batch = "--command-property linger.ms=20000 batch.size=500000 compression.type=gzip"
-        load = f"--topic {topic} --num-records 500 --print-metrics"
+        # The consumer of Kafka counts a fetch only once a poll has had room for more.
+        load = f"--topic {topic} --num-records 400 --print-metrics"
         return metrics(t(PRODUCER, f"{load} --record-size 100 --throughput -1 {batch}") + t(CONSUMER, load))
 
     def named(group, client, names):
@@ -150,6 +151,7 @@ def test_metrics_have_kafkas_names_and_measure_the_same(broker, toolbox, tmp_pat
     assert set(ours) <= set(theirs)
     assert all(re.fullmatch(r"\d+\.\d{3}|NaN", value) for value in ours.values()), ours
     sent = "record-send-total records-per-request-avg batch-size-avg compression-rate-avg record-error-total"
+    sent += " record-size-avg buffer-available-bytes requests-in-flight"
     read = "records-consumed-total bytes-consumed-total fetch-size-max records-lag-max"
     for name in named("producer", "producer", sent) + named("consumer-fetch-manager", "consumer", read):
         assert float(ours[name]) == pytest.approx(float(theirs[name]), rel=0.15), name

@@ -31,6 +31,8 @@ pub(crate) struct OutgoingBatch {
     pub(crate) records: Vec<RecordId>,
     /// Its share of the producer's buffer memory.
     pub(crate) reserved_bytes: usize,
+    /// The largest share of one record in that.
+    largest_record_bytes: usize,
     created: Monotonic,
     /// It has reached the batch size, so it does not linger.
     is_full: bool,
@@ -57,6 +59,7 @@ impl OutgoingBatch {
             content: Content::Open(BatchBuilder::with_capacity(options, batch_bytes_max.min(RESERVED_BATCH_BYTES_MAX))),
             records: Vec::new(),
             reserved_bytes: 0,
+            largest_record_bytes: 0,
             created: now,
             is_full: false,
             not_before: now,
@@ -126,7 +129,9 @@ impl BatchQueue {
             }
             batch.records.push(id);
             batch.is_full |= batch.size_bytes() >= batch_bytes_max;
-            batch.reserved_bytes += size_bytes_max(record);
+            let record_bytes = size_bytes_max(record);
+            batch.reserved_bytes += record_bytes;
+            batch.largest_record_bytes = batch.largest_record_bytes.max(record_bytes);
         }
     }
 
@@ -220,6 +225,7 @@ impl BatchQueue {
             }
         };
         metrics.batch_bytes.record(sealed.bytes().len() as f64);
+        metrics.record_bytes.record((HEADER_BYTES + batch.largest_record_bytes) as f64);
         metrics.queue_ms.record_time(batch.created, now);
         batch.content = Content::Sealed(sealed.clone());
         self.in_flight.push_back(batch);

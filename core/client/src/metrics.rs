@@ -45,6 +45,8 @@ pub struct ProducerMetrics {
     pub batch_bytes: Samples,
     /// The size of a batch's records after compression, divided by their size before.
     pub compression_rate: Samples,
+    /// An upper bound on the size of a batch with only the largest record of this one.
+    pub record_bytes: Samples,
     /// The time from the creation of a batch until it was sent.
     pub queue_ms: Samples,
     /// The records of each request, including retries.
@@ -54,18 +56,26 @@ pub struct ProducerMetrics {
     /// The periods in which a record waited for room in the buffer.
     pub buffer_wait_ms: Samples,
     pub retried_records: u64,
+    /// The state at the time of reading.
+    pub buffer_bytes: usize,
+    pub free_buffer_bytes: usize,
+    pub requests_in_flight: usize,
 }
 
 impl ProducerMetrics {
     pub fn add(&mut self, other: &Self) {
         self.batch_bytes.add(&other.batch_bytes);
         self.compression_rate.add(&other.compression_rate);
+        self.record_bytes.add(&other.record_bytes);
         self.queue_ms.add(&other.queue_ms);
         self.request_records.add(&other.request_records);
         self.request_latency_ms.add(&other.request_latency_ms);
         self.throttle_ms.add(&other.throttle_ms);
         self.buffer_wait_ms.add(&other.buffer_wait_ms);
         self.retried_records += other.retried_records;
+        self.buffer_bytes = self.buffer_bytes.saturating_add(other.buffer_bytes);
+        self.free_buffer_bytes = self.free_buffer_bytes.saturating_add(other.free_buffer_bytes);
+        self.requests_in_flight += other.requests_in_flight;
     }
 }
 

@@ -271,7 +271,12 @@ impl Producer {
 
     #[must_use]
     pub fn metrics(&self) -> ProducerMetrics {
-        self.metrics
+        ProducerMetrics {
+            buffer_bytes: self.options.buffer_bytes_max,
+            free_buffer_bytes: self.options.buffer_bytes_max.saturating_sub(self.buffered_bytes),
+            requests_in_flight: self.sent.len(),
+            ..self.metrics
+        }
     }
 
     fn linger_ms(&self) -> u64 {

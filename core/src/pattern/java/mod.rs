@@ -3,11 +3,13 @@
 //! They decide who a client is, so every answer is Java's or none. A pattern that could mean something else is refused
 //! when it is compiled. The few texts for which a valid pattern could are [`Undecided`].
 
+mod scanner;
 mod substitution;
 mod translation;
 
 use regex::RegexSet;
 
+pub use self::scanner::Scanner;
 pub use self::substitution::{ReplacementError, Substitution};
 use self::translation::{Anchors, LINE_ENDS, translate};
 use super::{PatternError, anchored, check_length, within_request_limits};

@@ -56,6 +56,8 @@ impl<'a> MetricsTable<'a> {
     pub(super) fn add_producer(&mut self, traffic: &Traffic, metrics: &ProducerMetrics, failed_records: u64) {
         self.requests(traffic);
         self.spread("batch-size", &metrics.batch_bytes);
+        self.row("buffer-available-bytes", metrics.free_buffer_bytes as f64);
+        self.row("buffer-total-bytes", metrics.buffer_bytes as f64);
         self.row("bufferpool-wait-ratio", self.per_second(metrics.buffer_wait_ms.sum / 1e3));
         self.row("bufferpool-wait-time-ns-total", metrics.buffer_wait_ms.sum * 1e6);
         self.row("compression-rate-avg", metrics.compression_rate.mean());
@@ -64,8 +66,10 @@ impl<'a> MetricsTable<'a> {
         self.spread("record-queue-time", &metrics.queue_ms);
         self.meter("record-retry", metrics.retried_records as f64);
         self.meter("record-send", metrics.request_records.sum);
+        self.spread("record-size", &metrics.record_bytes);
         self.row("records-per-request-avg", metrics.request_records.mean());
         self.spread("request-latency", &metrics.request_latency_ms);
+        self.row("requests-in-flight", metrics.requests_in_flight as f64);
     }
 
     pub(super) fn add_consumer(&mut self, traffic: &Traffic, metrics: &FetchMetrics) {

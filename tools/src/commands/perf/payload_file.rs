@@ -2,16 +2,18 @@
 
 use std::path::Path;
 
+use corelane_core::limits::PAYLOAD_DELIMITER_BYTES_MAX;
+use corelane_core::pattern::java::Scanner;
 use corelane_core::text_file::decode_text;
-use regex::Regex;
 
 use super::dialect::Dialect;
 use crate::support::failure::Failure;
 
 pub(super) fn read_values(path: &Path, delimiter: &str, dialect: Dialect<'_>) -> Result<Vec<Vec<u8>>, Failure> {
     let name = path.display().to_string();
-    let delimiter = Regex::new(delimiter)
-        .map_err(|_| Failure::new(format!("--payload-delimiter {delimiter}: it is no regular expression")))?;
+    let wrong = |why: String| Failure::new(format!("--payload-delimiter {delimiter}: {why}"));
+    let scanner = Scanner::new(delimiter, PAYLOAD_DELIMITER_BYTES_MAX)
+        .map_err(|why| wrong(format!("it is no regular expression that works here: {why}")))?;
     // Java leaves `.` and `..` in the path, as `join` does.
     let directory = std::env::current_dir().unwrap_or_default();
     dialect.kafka_line(format!("Reading payloads from: {}", directory.join(path).display()))?;
@@ -22,7 +24,8 @@ pub(super) fn read_values(path: &Path, delimiter: &str, dialect: Dialect<'_>) ->
         return Err(Failure::new(format!("{name}: it is not UTF-8 text")).remedy("Save it as UTF-8."));
     }
     let text = decode_text(&bytes);
-    let mut values: Vec<Vec<u8>> = tokens(&text, &delimiter).into_iter().map(|it| it.as_bytes().to_vec()).collect();
+    let tokens = scanner.tokens(&text).map_err(|why| wrong(format!("Java may split {name} otherwise: {why}")))?;
+    let mut values: Vec<Vec<u8>> = tokens.into_iter().map(|it| it.as_bytes().to_vec()).collect();
     // Kafka's tool sends empty records for blank lines at the end.
     while !dialect.is_kafka() && values.last().is_some_and(Vec::is_empty) {
         values.pop();
@@ -34,46 +37,9 @@ pub(super) fn read_values(path: &Path, delimiter: &str, dialect: Dialect<'_>) ->
     Ok(values)
 }
 
-/// Splits as Java's `Scanner` does. It skips one delimiter before each token. An empty match at the start of a token
-/// does not end it.
-fn tokens<'a>(text: &'a str, delimiter: &Regex) -> Vec<&'a str> {
-    let mut tokens = Vec::new();
-    let mut next = delimiter.find(text);
-    let mut start = 0;
-    loop {
-        if let Some(skipped) = next.filter(|found| found.start() == start) {
-            start = skipped.end();
-            next = delimiter.find_at(text, start);
-        }
-        let Some(first) = text[start..].chars().next() else { return tokens };
-        if next.is_some_and(|found| found.end() == start) {
-            next = delimiter.find_at(text, start + first.len_utf8());
-        }
-        let end = next.map_or(text.len(), |found| found.start());
-        tokens.push(&text[start..end]);
-        start = end;
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn tokens_are_those_of_javas_scanner() {
-        for (text, delimiter, expected) in [
-            ("\none\n", r"\n", &["one"][..]),
-            ("#one#two", "#", &["one", "two"]),
-            ("##one##two##", "#", &["", "one", "", "two", ""]),
-            ("one\n\n\ntwo", r"\n+", &["one", "two"]),
-            ("a|ü", "|", &["a", "|", "ü"]),
-            ("a,,bc", ",*", &["a", "b", "c"]),
-            ("one", ";", &["one"]),
-            ("\n", r"\n", &[]),
-        ] {
-            assert_eq!(tokens(text, &Regex::new(delimiter).unwrap()), expected, "{text:?} by {delimiter}");
-        }
-    }
 
     #[test]
     fn a_file_needs_values_and_a_valid_delimiter() {
