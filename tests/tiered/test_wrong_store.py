@@ -10,6 +10,7 @@ from cluster.test_findings import report
 from harness.object_stores import KEY_ID, SECRET_KEY, STORAGE, S3Mock
 from harness.session import Session
 from harness.waiting import until, until_equal
+from tiered.ledger import run_verify
 from tiered.logs import LOG_START, QUICK_TIERING, Log
 from tiered.test_failing_store import await_refusal, tiered_log
 from tiered.test_metadata_topic import delete_topic
@@ -55,6 +56,7 @@ def test_another_store_is_named_and_no_deletion_is_advised(tiered_broker, store,
     await_refusal(log)
     [finding] = remote_findings(tiered_broker)
     assert finding["kind"] == "remote_store_failing" and "mount" in finding["remedy"]
+    assert "This is not the cluster's store" in run_verify(tiered_broker.address, tiered_broker.settings).stdout
     assert "delete" not in str(finding) + tiered_broker.log_path.read_text().rpartition("\nready in ")[2]
 
     if wrong == "mount":

@@ -9,9 +9,9 @@ use corelane_core::config::StoreConfig;
 use corelane_core::limits::REMOTE_MANIFEST_BYTES_MAX;
 use corelane_core::record::Batch;
 use corelane_core::remote::manifest::{InvalidObject, Manifest};
-use corelane_core::remote::objects::{ObjectKeys, SUFFIXES};
+use corelane_core::remote::objects::{ObjectKeys, SUFFIXES, marker_key};
 use corelane_core::remote::segment::RemoteSegment;
-use corelane_core::remote::store::{StoreCall, StoreError};
+use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
 use corelane_core::replication::PartitionKey;
 use corelane_store::BlockingStore;
 use corelane_tools::cluster::tiered::{RemoteSegments, TieredLog};
@@ -59,6 +59,20 @@ impl Objects {
             self.listed.push(prefix);
         }
         Ok(())
+    }
+
+    /// Whether the store has neither the cluster's marker nor, among the listed objects, one of these logs.
+    pub(super) fn is_foreign(&self, cluster_id: &str, logs: &[TieredLog]) -> Result<bool, Failure> {
+        let key = marker_key(&self.prefix, cluster_id);
+        let has_objects =
+            |folder: String| self.sizes.range(folder.clone()..).next().is_some_and(|(key, _)| key.starts_with(&folder));
+        match self.store.call(StoreCall::Get { key, range: None, bytes_max: REMOTE_MANIFEST_BYTES_MAX }) {
+            Ok(_) => Ok(false),
+            Err(error) if error.fault == StoreFault::NotFound => {
+                Ok(!logs.iter().map(|log| self.folder(log)).any(has_objects))
+            }
+            Err(error) => Err(failed(error)),
+        }
     }
 
     pub(super) fn keys(&self, log: &TieredLog, segment: &RemoteSegment) -> ObjectKeys {

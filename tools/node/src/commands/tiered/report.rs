@@ -101,14 +101,16 @@ pub(super) struct Report {
     /// The segments that the logs need.
     pub(super) segments: usize,
     pub(super) findings: Vec<Finding>,
+    /// The missing objects may be intact in another store.
+    pub(super) is_store_foreign: bool,
 }
 
 impl Report {
     pub(super) fn new(partitions: usize) -> Self {
-        Self { partitions, segments: 0, findings: Vec::new() }
+        Self { partitions, segments: 0, findings: Vec::new(), is_store_foreign: false }
     }
 
-    fn count(&self, kinds: &[Kind]) -> usize {
+    pub(super) fn count(&self, kinds: &[Kind]) -> usize {
         self.findings.iter().filter(|finding| kinds.contains(&finding.kind)).count()
     }
 
@@ -117,7 +119,9 @@ impl Report {
             return print_json(&self.findings);
         }
         self.findings.iter().try_for_each(|finding| line(finding.text()))?;
-        if self.count(&[Kind::Missing, Kind::WrongSize]) > 0 {
+        if self.is_store_foreign {
+            line("This is not the cluster's store. Check the mount, the bucket and the key prefix.")?;
+        } else if self.count(&[Kind::Missing, Kind::WrongSize]) > 0 {
             line("Check that the settings name the brokers' store and key prefix. If so, restore those objects.")?;
         }
         let gaps = self.count(&[Kind::Gap]);

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use corelane_core::remote::history::RemoteHistory;
 use corelane_core::remote::segment::SegmentState;
 use corelane_core::replication::PartitionKey;
+use corelane_tools::cluster::describe_cluster;
 use corelane_tools::cluster::tiered::{RemoteSegments, TieredLog, finished};
 use corelane_tools::support::admin::Admin;
 use corelane_tools::support::failure::Failure;
@@ -45,6 +46,9 @@ pub(super) fn verify(
     }
     if topics.is_none() {
         find_leftovers(admin, &logs, &segments, &mut report)?;
+    }
+    if report.count(&[Kind::Missing]) > 0 {
+        report.is_store_foreign = objects.is_foreign(&describe_cluster(admin)?.cluster_id, &logs)?;
     }
     report.findings.extend(objects.orphans(&segments));
     Ok(report)
