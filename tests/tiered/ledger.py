@@ -179,9 +179,15 @@ class Ledger:
 
 
 def run_verify(address: str, settings: dict[str, object] | Path, *more: str) -> subprocess.CompletedProcess[str]:
-    """Runs `corelane tiered verify` with a settings file, or with these settings."""
+    return run_tiered("verify", address, settings, *more)
+
+
+def run_tiered(
+    action: str, address: str, settings: dict[str, object] | Path, *more: str
+) -> subprocess.CompletedProcess[str]:
+    """Runs `corelane tiered` with a settings file, or with these settings."""
     given = [str(settings)] if isinstance(settings, Path) else [f"--override={k}={v}" for k, v in settings.items()]
-    line = [str(Corelane.binary), "tiered", "verify", *given, "-b", address, *more]
+    line = [str(Corelane.binary), "tiered", action, *given, "-b", address, *more]
     return subprocess.run(line, capture_output=True, text=True, timeout=SECONDS_MAX, check=False)
 
 

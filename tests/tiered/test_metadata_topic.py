@@ -8,8 +8,10 @@ import pytest
 from cluster.test_findings import report
 from harness.batch import Batch, decode_all
 from harness.broker import SLOWNESS
+from harness.cluster import Cluster
 from harness.compressed import compressed
 from harness.errors import KAFKA_STORAGE_ERROR
+from harness.links import NoLinks
 from harness.machine import SmallDisk
 from harness.quorum import QuorumCluster
 from harness.secure_cluster import READ, TOPIC, WRITE, SecureCluster, Security
@@ -17,7 +19,7 @@ from harness.session import Session
 from harness.toolbox import Toolbox
 from harness.topics import create_topic
 from harness.waiting import until, until_equal
-from tiered.logs import LAST_COPIED, LOCAL_START, LOG_START, TIERED_TOPIC, Log, tiered_settings
+from tiered.logs import LAST_COPIED, LOCAL_START, LOG_START, SEGMENT_RECORDS, TIERED_TOPIC, TOPIC_RESOURCE, Log, tiered_settings
 from tiered.records import COPY_FINISHED, COPY_STARTED, DELETION_FINISHED, DELETION_STARTED, segment_records
 
 METADATA = "__remote_log_metadata"
@@ -104,6 +106,74 @@ def test_a_deleted_topic_is_swept_once_the_store_shows_its_marker(node, store):
     assert gone.objects(store) == []
     until_equal(lambda: states(node, "unknown"), [COPY_FINISHED, DELETION_FINISHED])
     kept.check(0, end)
+
+
+def test_an_object_that_cannot_be_deleted_keeps_no_other(node, store):
+    too_long = Log.create(node, "x" * 249)
+    too_long.fill(2)
+    until("its upload has begun", lambda: Log(node, METADATA).offset(-1))
+    logs = [tiered_log(node, topic, 7)[0] for topic in ("first", "second")]
+    stuck = [log.objects(store, "*.log")[0] for log in logs]
+    for file in stuck:
+        file.unlink()
+        file.mkdir()
+    for log in (too_long, *logs):
+        delete_topic(node, log.topic)
+    until_equal(lambda: [file for log in logs for file in log.objects(store)], stuck)
+    until_equal(lambda: sorted(states(node, "first")), [DELETION_STARTED] + [DELETION_FINISHED] * 5)
+    for file in stuck:
+        file.rmdir()
+    until_equal(lambda: set(states(node, "first") + states(node, "second")), {DELETION_FINISHED})
+
+
+def test_a_client_creates_the_topic_with_its_own_settings(tiered_broker):
+    with Session(tiered_broker.address) as session:
+        topic = session.call("Metadata", 1, topics=[{"name": METADATA}]).topics[0]
+        assert (topic.error, len(topic.partitions)) == (0, 3)
+        resources = [{"type": TOPIC_RESOURCE, "name": METADATA, "keys": ["retention.ms"]}]
+        assert session.call("DescribeConfigs", 1, resources=resources).results[0].configs[0].value == "-1"
+
+
+@pytest.mark.parametrize("policy", ["delete", pytest.param("compact,delete", marks=pytest.mark.full_only)])
+def test_a_topic_with_a_retention_or_compaction_keeps_its_records(node, policy):
+    expiring = {"retention.ms": 1, "internal.segment.bytes": 1024, "cleanup.policy": policy}
+    create_topic(node, METADATA, **expiring)
+    log, end = tiered_log(node, "orders", 8)
+    # Two rounds of retention, of which the second has begun after the last upload.
+    witness = Log.create(node, "witness", remote_storage_enable=None, local_retention_bytes=None, retention_ms=1)
+    for _ in range(2):
+        witness.await_offset(LOG_START, witness.fill(1))
+    assert Log(node, METADATA).offset(LOG_START) == 0
+    node.kill()
+    node.start()
+    log.check(0, end)
+
+
+@pytest.mark.cluster
+def test_a_survivor_below_the_minimum_isr_serves_remote_records_and_removes_no_segment(tmp_path, store):
+    stale = settings(store) | {"replica.high.watermark.checkpoint.interval.ms": 3_600_000}
+    with Cluster(tmp_path, ["corelane"] * 2, None, links=NoLinks, controller="corelane", settings=stale) as cluster:
+        cluster.controller.settings["remote.log.storage.system.enable"] = "true"
+        cluster.start()
+        log = create_topics(cluster, [1, 2], [1], min_insync_replicas=2, unclean_leader_election_enable="true")
+        log.fill(4)
+        log.await_tiered()
+        log.alter(local_retention_bytes=-2)
+        end = log.fill(2)
+        log.await_offset(LAST_COPIED, 5 * SEGMENT_RECORDS - 1)
+        local_start = log.offset(LOCAL_START)
+        cluster.kill(2)
+        cluster.kill(1)
+        cluster.start_broker(1)
+        cluster.await_leader("orders", 1)
+        log.alter(local_retention_bytes=1)
+        await_line(log.broker, FAILS, "OFFSET_NOT_AVAILABLE")
+        log.check(0, end)
+        assert log.offset(LOCAL_START) == local_start
+
+        cluster.start_broker(2)
+        log.await_tiered()
+        log.check(0, end)
 
 
 def after_removed_record(broker):

@@ -5,11 +5,18 @@ import shutil
 import struct
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from harness.batch import Batch
+from harness.cluster import Cluster
+from harness.links import NoLinks
 from harness.session import Session
+from harness.transactor import END_KEEPING
 from harness.waiting import until
 from tiered.ledger import run_verify, verify
-from tiered.logs import LOG_START, SEGMENT_BYTES, SEGMENT_RECORDS, Log, tiered_settings
+from tiered.logs import LOG_START, SEGMENT_BYTES, SEGMENT_RECORDS, TIERED_TOPIC, Log, tiered_settings
+from tiered.test_cluster import unmounted
+from tiered.test_lost_logs import await_stable, begin_transaction
 
 METADATA_TOPIC = "__remote_log_metadata"
 DELETION_STARTED = 2
@@ -65,6 +72,52 @@ def test_each_damage_is_named(tiered_broker, store):
         ("orphan", None, key(orphan)),
     ]
     assert findings[0]["last_offset"] == 5 * SEGMENT_RECORDS - 1
+
+
+def flip(file, position):
+    contents = bytearray(file.read_bytes())
+    contents[position] ^= 1
+    file.write_bytes(contents)
+
+
+def test_reading_the_records_finds_changed_bits(tiered_broker, store):
+    log = Log.create(tiered_broker, "orders")
+    begin_transaction(log, "aborted").end(END_KEEPING, committed=False)
+    await_stable(log)
+    log.fill(6)
+    log.await_tiered()
+    settings = tiered_settings(store)
+    assert verify(tiered_broker.address, settings, "--records") == (0, [])
+
+    logs, indexes = (log.objects(store, f"*.{suffix}") for suffix in ("log", "indexes"))
+    # The last byte of the producer id in the only entry of the transaction index, which ends the object.
+    flip(indexes[0], -25)
+    flip(logs[1], 2_000)
+    # The base offset, which no checksum covers.
+    flip(logs[2], 6)
+    # The position in the first entry of the offset index.
+    flip(indexes[3], 7)
+    assert verify(tiered_broker.address, settings) == (0, [])
+    status, findings = verify(tiered_broker.address, settings, "--records")
+    damaged = [("corrupt", file) for file in (indexes[0], logs[1], logs[2], indexes[3])]
+    assert (status, [(it["kind"], store / it["key"]) for it in findings]) == (3, damaged)
+    causes = ["transaction index", "wrong checksum", "out of order", "offset index"]
+    assert all(cause in it["message"] for cause, it in zip(causes, findings, strict=True)), findings
+
+
+@pytest.mark.cluster
+def test_replicas_are_compared_without_the_store(tmp_path, store):
+    settings = tiered_settings(store) | {"rlmm.config.remote.log.metadata.topic.replication.factor": 2}
+    with Cluster(tmp_path, ["corelane"] * 2, None, links=NoLinks, controller="corelane", settings=settings) as cluster:
+        cluster.controller.settings["remote.log.storage.system.enable"] = "true"
+        cluster.start()
+        cluster.create_topic("orders", [1, 2], **TIERED_TOPIC)
+        logs = [Log(broker, "orders") for broker in cluster.brokers.values()]
+        logs[0].fill(4)
+        logs[0].await_tiered()
+        until("both have only the last segment", lambda: all(len(log.local_bases()) == 1 for log in logs))
+        with unmounted(store):
+            assert "1 consistent" in cluster.corelane("verify", "--topic", "orders", "--wait", "2000")
 
 
 def test_uploads_and_deletions_meanwhile_are_no_findings(shared_broker, shared_store):

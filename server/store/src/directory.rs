@@ -162,8 +162,11 @@ impl Root {
 
     fn delete(&self, key: &str) -> io::Result<()> {
         let path = self.0.join(key);
-        if allow(ErrorKind::NotFound, fs::remove_file(&path))?.is_none() {
-            remove_staged(&path)?;
+        match fs::remove_file(&path) {
+            // No object can have a name that is too long.
+            Err(error) if error.kind() == ErrorKind::InvalidFilename => return Ok(()),
+            Err(error) if error.kind() == ErrorKind::NotFound => remove_staged(&path)?,
+            removed => removed?,
         }
         // If another deletion has removed the folder, that removal must be durable instead.
         let folders = self.folders(key);
