@@ -109,10 +109,11 @@ def test_a_deleted_topic_is_swept_once_the_store_shows_its_marker(node, store):
 
 
 def test_an_object_that_cannot_be_deleted_keeps_no_other(node, store):
+    logs = [tiered_log(node, topic, 7)[0] for topic in ("first", "second")]
+    records = Log(node, METADATA).offset(-1)
     too_long = Log.create(node, "x" * 249)
     too_long.fill(2)
-    until("its upload has begun", lambda: Log(node, METADATA).offset(-1))
-    logs = [tiered_log(node, topic, 7)[0] for topic in ("first", "second")]
+    Log(node, METADATA).await_offset(-1, records + 1)
     stuck = [log.objects(store, "*.log")[0] for log in logs]
     for file in stuck:
         file.unlink()

@@ -15,7 +15,6 @@ from harness.transactor import END_KEEPING
 from harness.waiting import until
 from tiered.ledger import run_verify, verify
 from tiered.logs import LOG_START, SEGMENT_BYTES, SEGMENT_RECORDS, TIERED_TOPIC, Log, tiered_settings
-from tiered.test_cluster import unmounted
 from tiered.test_lost_logs import await_stable, begin_transaction
 
 METADATA_TOPIC = "__remote_log_metadata"
@@ -116,8 +115,11 @@ def test_replicas_are_compared_without_the_store(tmp_path, store):
         logs[0].fill(4)
         logs[0].await_tiered()
         until("both have only the last segment", lambda: all(len(log.local_bases()) == 1 for log in logs))
-        with unmounted(store):
-            assert "1 consistent" in cluster.corelane("verify", "--topic", "orders", "--wait", "2000")
+        # A broker that tried to download a segment would report it.
+        for file in logs[0].objects(store, "*.log"):
+            file.unlink()
+        assert "1 consistent" in cluster.corelane("verify", "--topic", "orders")
+        assert not any("remote records cannot be read" in log.broker.log_path.read_text() for log in logs)
 
 
 def test_uploads_and_deletions_meanwhile_are_no_findings(shared_broker, shared_store):

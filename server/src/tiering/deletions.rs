@@ -62,7 +62,8 @@ impl<S: ShardSys> Tiering<S> {
             }
             let gap = expiry.gap.map(|(start, end)| {
                 format!(
-                    "the metadata topic lists no copy of the offsets {start} to {}; delete the records before {end} to go on without them",
+                    "the metadata topic lists no copy of the offsets {start} to {}; `corelane tiered rebuild` \
+                     lists those that the store has",
                     end.plus(-1)
                 )
             });

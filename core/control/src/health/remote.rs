@@ -224,7 +224,10 @@ fn add_partitions(nodes: &BTreeMap<NodeId, &Broker>, found: &mut Vec<Finding>) {
     // A broker with another store may have uploaded the segment there.
     let remedy = match having(nodes, &|it| it.foreign.as_ref()) {
         Some(_) => "First give all brokers the cluster's store. Then this lists the gaps:",
-        None => "Restore its objects from a backup, or delete the records up to its end. This lists the gaps:",
+        None => {
+            "Run `corelane tiered rebuild`, or restore its objects. Only if neither helps, delete the records up \
+                 to its end. This lists the gaps:"
+        }
     };
     add(
         Kind::RemoteSegmentMissing,

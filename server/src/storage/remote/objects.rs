@@ -189,7 +189,7 @@ impl<S: Sys> PartitionLog<S> {
             lacking.push(Rc::downgrade(self));
             tracing::error!(
                 partition = %self.name, %offset, error = %failure,
-                "remote records cannot be read, and their readers wait; restore the object, or delete those records"
+                "remote records cannot be read, and their readers wait; `corelane tiered verify` names the remedy"
             );
         }
         remote.tier.counters.set(self.key, |state| state.missing = Some(failure.message.clone()));

@@ -75,7 +75,9 @@ impl VerifyArguments {
                 let began = Instant::now();
                 let partition = TopicPartition::new(name, state.partition_index.0);
                 let wait = Duration::from_millis(self.wait);
-                let report = verify(Source { admin, partition, wait, unreachable: &mut unreachable }, state, rules);
+                let source =
+                    Source { admin, partition, is_tiered: rules.is_tiered, wait, unreachable: &mut unreachable };
+                let report = verify(source, state, rules);
                 if json { report.print_json() } else { report.print() }?;
                 verdicts.push(report.verdict());
                 // A leader that has died meanwhile would cost the whole wait for each of its partitions.

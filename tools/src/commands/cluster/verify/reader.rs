@@ -89,7 +89,8 @@ impl Reader {
                 Some(data) => {
                     self.start = self.start.max(data.log_start_offset);
                     self.split(&data)?;
-                    if self.batches.is_empty() {
+                    // A replica also answers without records while it waits for the remote store.
+                    if self.batches.is_empty() && !source.is_tiered {
                         // The log ends with a gap. Only offsets that were stable before this fetch count.
                         self.next = from.max(known_end.min(data.last_stable_offset));
                         known_end = data.last_stable_offset;

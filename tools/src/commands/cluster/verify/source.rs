@@ -33,6 +33,7 @@ pub(super) struct Bounds {
 pub(super) struct Source<'a> {
     pub(super) admin: &'a mut Admin,
     pub(super) partition: TopicPartition,
+    pub(super) is_tiered: bool,
     pub(super) wait: Duration,
     /// Brokers that did not answer, with the error. Each would otherwise cost a timeout for every partition.
     pub(super) unreachable: &'a mut BTreeMap<NodeId, String>,
