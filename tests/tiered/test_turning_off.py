@@ -60,10 +60,6 @@ def turn_off(history):
     return start, kept
 
 
-def set_floor(cluster, number, floor):
-    assert alter(cluster.brokers[number], BROKER_RESOURCE, str(number), {FLOOR: floor}).error == 0
-
-
 def local_starts(cluster):
     done = corelane("offsets", "t", "--time", "earliest-local", "--replicas", "-b", cluster.brokers[1].address)
     assert done.returncode == 0, done
@@ -89,11 +85,11 @@ def test_followers_fetch_the_records_of_the_leader_again(cluster, store):
 @pytest.mark.parametrize("ending", ["kill", "stop"])
 @pytest.mark.default_cases(ending=["kill"])
 def test_a_follower_that_leads_before_it_has_the_records_loses_none(cluster, store, ending):
-    history = with_short_followers(cluster, 3)
     short = cluster.brokers[3]
-    short_start = first_base(cluster, 3)
     # Near its floor, it takes new records and fetches no old ones.
-    set_floor(cluster, 3, int(shutil.disk_usage(short.directory).free * 0.7))
+    short.settings[FLOOR] = int(shutil.disk_usage(store).free * 0.7)
+    history = with_short_followers(cluster, 3)
+    short_start = first_base(cluster, 3)
     start, kept = turn_off(history)
     history.log.alter(**REMOVED)
     getattr(short, ending)()
@@ -104,7 +100,7 @@ def test_a_follower_that_leads_before_it_has_the_records_loses_none(cluster, sto
     assert {f"t:0:1:{start}", f"t:0:3:{short_start}"} < set(local_starts(cluster))
     assert committed(history) == kept, "the store serves them meanwhile"
 
-    set_floor(cluster, 3, None)
+    assert alter(short, BROKER_RESOURCE, "3", {FLOOR: 0}).error == 0
     until_equal(lambda: objects(store), set())
     assert (first_base(cluster, 3), committed(history)) == (start, kept)
 
