@@ -192,7 +192,7 @@ impl<S: ShardSys> Tiering<S> {
             record(&self.shard, log, vec![deletion]).await?;
         }
         partition.vain_repairs.set(0);
-        tracing::info!(partition = %log.name, base_offset = copy.start.0, id = %copy.id, "a lost remote segment is uploaded again");
+        tracing::warn!(partition = %log.name, base_offset = copy.start.0, cause = %loss.cause, "a lost remote segment is uploaded again");
         Ok(true)
     }
 

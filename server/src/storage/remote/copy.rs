@@ -95,7 +95,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Walks over the batches of an ended segment, without verifying their checksums.
-    pub(super) async fn scan_headers(
+    pub(super) async fn walk_batches(
         &self,
         segment: &Segment,
         mut on_batch: &mut dyn FnMut(&BatchHeader, Option<EndMarker>),
@@ -171,7 +171,7 @@ impl<S: Sys> PartitionLog<S> {
         producers.set_limit(self.machine.borrow().settings().producers_max);
         producers.expect_history(end, self.sys.wall());
         for segment in &segments[first..] {
-            self.scan_headers(segment, &mut |header, marker| {
+            self.walk_batches(segment, &mut |header, marker| {
                 producers.replay(header, marker);
             })
             .await?;

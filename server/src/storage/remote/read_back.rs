@@ -32,7 +32,7 @@ impl<S: Sys> PartitionLog<S> {
         let mut digest = Digest::of(offsets.clone());
         let mut aborted = Vec::new();
         for segment in &segments {
-            self.scan_headers(segment, &mut |header, _| digest.add(header)).await?;
+            self.walk_batches(segment, &mut |header, _| digest.add(header)).await?;
             let index = self.read_transaction_index(segment.base).await?.unwrap_or_default();
             aborted.extend(parse(&index).filter(|it| offsets.contains(&it.last_offset)));
         }
