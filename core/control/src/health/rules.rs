@@ -95,8 +95,8 @@ fn of_disk(id: NodeId, disk: &Disk, stalled: &[NodeId]) -> Option<Finding> {
     };
     if disk.has_failed() {
         let cause = "Its disk gives errors or hangs. The broker's log names the error.";
-        let remedy = "Repair or replace the disk, and start the broker again. `corelane cluster move --offline` rebuilds its \
-                      replicas on other brokers meanwhile. This shows its directories:";
+        let remedy = "Repair or replace the disk, and start the broker again. `corelane cluster move --offline` \
+                      rebuilds its replicas on other brokers meanwhile. This shows its directories:";
         return finding(Kind::DiskFailed, "has failed", cause, remedy);
     }
     let free = format!("{} of {} are free", size(disk.usable_bytes?), size(disk.total_bytes?));

@@ -260,7 +260,7 @@ impl Survey {
         }
         if let count @ 1.. = self.offline_after(changes).len() {
             note(format!(
-                "The plan leaves out {}. `corelane cluster move --offline` rebuilds those that it can on other brokers.",
+                "The plan leaves out {}. `corelane cluster move --offline` rebuilds those that it can elsewhere.",
                 counted(count, "offline replica")
             ));
         }
