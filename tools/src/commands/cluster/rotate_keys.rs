@@ -65,7 +65,7 @@ impl RotateArguments {
             if is_new && !now.is_rotating_keys() {
                 return line("The nodes have new keys. The old ones no longer work.");
             }
-            if has_shown && begun.elapsed() >= QUIET && settings.get(REQUEST).is_none() {
+            if has_shown && begun.elapsed() >= QUIET && !settings.contains_key(REQUEST) {
                 return Err(Failure::new("the rotation was cancelled").remedy("Repeat the command."));
             }
             has_shown |= is_new;
