@@ -19,7 +19,16 @@ from harness.session import Session
 from harness.toolbox import Toolbox
 from harness.topics import create_topic
 from harness.waiting import until, until_equal
-from tiered.logs import LAST_COPIED, LOCAL_START, LOG_START, SEGMENT_RECORDS, TIERED_TOPIC, TOPIC_RESOURCE, Log, tiered_settings
+from tiered.logs import (
+    LAST_COPIED,
+    LOCAL_START,
+    LOG_START,
+    SEGMENT_RECORDS,
+    TIERED_TOPIC,
+    TOPIC_RESOURCE,
+    Log,
+    tiered_settings,
+)
 from tiered.records import COPY_FINISHED, COPY_STARTED, DELETION_FINISHED, DELETION_STARTED, segment_records
 
 METADATA = "__remote_log_metadata"
