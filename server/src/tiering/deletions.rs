@@ -80,7 +80,7 @@ impl<S: ShardSys> Tiering<S> {
         }
     }
 
-    /// Keeps the request of a topic that gives up its remote segments (KIP-950), because the setting may go before them.
+    /// Keeps the request of a topic that gives up its remote segments (KIP-950). The setting may go first.
     pub(super) fn note_deletion_setting(&self, log: &Rc<PartitionLog<S>>) {
         let catalog = self.shard.newest_catalog();
         let Some(topic) = catalog.topic_by_id(log.key.topic) else { return };
