@@ -108,7 +108,7 @@ def test_damage_that_no_crash_explains_is_refused(brokers, broker_kind, ending, 
     [
         pytest.param(5, False, f"{SEGMENT} is corrupt at byte {BATCH_BYTES}, where offset 1 is next", id="base offset"),
         pytest.param(24, False, f"{SEGMENT} is corrupt at byte {BATCH_BYTES}, where offset 1 is next", id="count"),
-        pytest.param(5, True, "but the active segment begins at 3; remove the .swap files", id="in the cleaner's copy"),
+        pytest.param(5, True, "but the active segment begins at 3; move the .swap files", id="in the cleaner's copy"),
     ],
 )
 def test_a_raised_offset_at_the_end_of_a_segment_costs_no_later_one(brokers, broker_kind, byte, is_copied, cause):

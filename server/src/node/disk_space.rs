@@ -47,7 +47,7 @@ fn log_floor(directory: &LogDirectory, is_below: bool) {
         let resume_bytes = directory.shared.floor.resume_bytes();
         tracing::warn!(%path, floor_bytes = directory.floor_bytes(), resume_bytes,
             "this disk is nearly full, so producers are refused; delete topics or records, lower their retention, \
-             enlarge it, or lower {FLOOR_SETTING}");
+             enlarge it, or lower {FLOOR_SETTING}; for a tiered topic, check the store instead");
     } else {
         tracing::warn!(%path, "this disk has room for producers again");
     }

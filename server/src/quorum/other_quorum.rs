@@ -209,6 +209,7 @@ fn second_beginning(running: &Address) -> StartError {
     StartError(format!(
         "this node would begin its cluster again as the only voter, but the controller at {running} belongs to that \
          cluster already. Empty this node's directories, and format them with --no-initial-controllers \
-         (docs/operate/cluster.md, \"Replace a dead voter\"). A new cluster needs a new cluster id"
+         (docs/operate/cluster.md, \"Replace a dead voter\"). Copy them first: they may have the only replica of a \
+         partition. A new cluster needs a new cluster id"
     ))
 }

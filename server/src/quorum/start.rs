@@ -42,7 +42,8 @@ use crate::shard::{Shard, ShardSys};
 const CONTROLLER_MARK: &str = ".corelane_controller";
 
 const REPLACE_VOTER: &str = "If other controllers run, empty this node's data directories and add it again as a new \
-                             voter (docs/operate/cluster.md, \"Replace a dead voter\")";
+                             voter (docs/operate/cluster.md, \"Replace a dead voter\"). Copy them first: they may have \
+                             the only replica of a partition";
 
 const TWO_VOTERS: &str = "two voters survive no failure: while either is down, no leader moves and no topic is \
                           created; three voters survive one";
@@ -254,8 +255,9 @@ fn damaged(directory: &Path, error: &io::Error, has_run: bool) -> StartError {
 /// A new log under the same cluster id would make the brokers put all their partitions aside.
 fn lost_log(directory: &Path) -> StartError {
     StartError(format!(
-        "the metadata log in {} is missing, although this node has had one. {REPLACE_VOTER}. If this is the only \
-         controller, restore its files from a backup, or format all nodes again with a new cluster id. If it is no \
+        "the metadata log in {} is missing, although this node has had one. If a disk is not mounted or the \
+         path is wrong, correct only that. {REPLACE_VOTER}. If this is the only controller, restore its files from a \
+         backup, or give up all topics and format all nodes again with a new cluster id. If it is no \
          voter, as after another node's --recover-quorum, leave that folder empty, and remove {CONTROLLER_MARK} beside it",
         directory.display()
     ))

@@ -57,10 +57,11 @@ pub(super) fn check(
     if is_sole || !is_online || known_end > Offset(0) {
         let outcome = if is_sole && end.is_none() && topic.settings.log.tiering.is_some() {
             "the broker goes on behind the records in the remote store, and no other replica has the later ones. If a \
-             disk is missing from log.dirs, stop the broker, add it, and remove this folder"
+             disk is missing from log.dirs, stop the broker, add it, and move this folder away. Keep it: it has the \
+             records since this start"
         } else if is_sole {
-            "no other replica has its records. If a disk is missing from log.dirs, stop the broker, add it, and remove \
-             this folder"
+            "no other replica has its records. If a disk is missing from log.dirs, stop the broker, add it, and move \
+             this folder away. Keep it: it may have records that the disk lacks"
         } else {
             "the broker fetches the records from the next leader. Beside Kafka or an earlier Corelane it may lead \
              instead: then stop it before you start the other replicas, and run `corelane cluster elect --unclean`"

@@ -92,7 +92,7 @@ impl<S: ShardSys> Tiering<S> {
             // A follower has no epochs for a moment while it replaces its log.
             partition.kept.replace(partition.led_in().map(|_| {
                 "the leader epochs do not cover the oldest records, so nothing is copied; restart this broker, and if \
-                 that does not help, delete those records"
+                 that does not help, consume those records and then delete them"
                     .to_owned()
             }));
             return Ok(());
@@ -141,7 +141,8 @@ impl<S: ShardSys> Tiering<S> {
         let unlike = unlike.map(|base| {
             format!(
                 "the copies of offset {base} and later are older than the local records, so those stay; after a restore \
-                 of the cluster's metadata, consume them and delete them with `corelane records delete`"
+                 of the cluster's metadata, consume the partition from its start, and only then delete those records and \
+                 all earlier ones with `corelane records delete`"
             )
         });
         partition.kept.replace(partition.first_loss().or(unlike));

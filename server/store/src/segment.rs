@@ -70,8 +70,8 @@ impl Segment {
         let corrupt = |flaw| match flaw {
             Flaw::Corrupt(position) => local(format!("has a corrupt batch at position {position}")),
             Flaw::Lacks(offset) => local(format!(
-                "lacks offset {offset}, which another replica may have; let that one lead and rebuild this one, or \
-                 delete the records up to there"
+                "lacks offset {offset}, which another replica may have; let that one lead and rebuild this one. If \
+                 none has it, consume the earlier records, also the remote ones, and then delete the records up to there"
             )),
         };
         self.checksums.update(buffer).map_err(corrupt)?;

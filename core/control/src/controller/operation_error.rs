@@ -66,7 +66,10 @@ pub(super) enum OperationError {
     LastBroker(NodeId),
     #[error("{name}-{index} {}. {}", Cause::TooFewNodes, Cause::TooFewNodes.remedy())]
     TooFewNodes { name: Arc<str>, index: PartitionIndex },
-    #[error("the only replica of {name}-{index} is on node {id}, and is offline; start that node, or delete the topic")]
+    #[error(
+        "the only replica of {name}-{index} is on node {id}, and is offline; start that node, or delete the topic with \
+         all its partitions if that replica is gone for good"
+    )]
     OnlyReplicaOffline { name: Arc<str>, index: PartitionIndex, id: NodeId },
     #[error(
         "node {0} is a voter by controller.quorum.voters, which cannot change; move the voters into the metadata log \

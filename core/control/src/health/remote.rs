@@ -226,7 +226,7 @@ fn add_partitions(nodes: &BTreeMap<NodeId, &Broker>, found: &mut Vec<Finding>) {
         Some(_) => "First give all brokers the cluster's store. Then this lists the gaps:",
         None => {
             "Run `corelane tiered rebuild`, or restore its objects. Only if neither helps, delete the records up \
-                 to its end. This lists the gaps:"
+                 to its end. That deletes all earlier records too, so consume those first. This lists the gaps:"
         }
     };
     add(

@@ -100,7 +100,8 @@ fn of_disk(id: NodeId, disk: &Disk, stalled: &[NodeId]) -> Option<Finding> {
         return finding(Kind::DiskFailed, "has failed", cause, remedy);
     }
     let free = format!("{} of {} are free", size(disk.usable_bytes?), size(disk.total_bytes?));
-    let remedy = "Delete topics, lower their retention, or enlarge the disk. This shows the size of each partition:";
+    let remedy = "Delete topics, lower their retention, or enlarge the disk. For a tiered topic, check the store \
+                  instead: its retention deletes the remote records first. This shows the size of each partition:";
     let finding = |kind, state: &str, cause: &str, remedy: &str| {
         if stalled.is_empty() {
             return finding(kind, state, cause, remedy);

@@ -158,7 +158,8 @@ pub enum QuorumFault {
     #[error(
         "this node takes itself for the only voter, but node {witness} belongs to another quorum with the same cluster \
          id. If this directory was restored or formatted again, empty it and add the node as a new voter \
-         (docs/operate/cluster.md, \"Replace a dead voter\"). If it has the right metadata, stop the other \
+         (docs/operate/cluster.md, \"Replace a dead voter\"). Copy it first: it may have the only replica of a \
+         partition. If it has the right metadata, stop the other \
          controllers for good, and start it once with --recover-quorum"
     )]
     ForgottenVoters { witness: NodeId, address: Option<Address> },

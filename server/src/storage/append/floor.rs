@@ -146,7 +146,8 @@ impl<S: Sys> PartitionLog<S> {
         }
         let message = format!(
             "the disk of {} on broker {} is nearly full, and takes records again once {} bytes are free; delete \
-             topics or records, lower their retention, enlarge the disk, or lower {FLOOR_SETTING}",
+             topics or records, lower their retention, enlarge the disk, or lower {FLOOR_SETTING}; for a tiered \
+             topic, check the store instead",
             self.name,
             self.node,
             self.credit.borrow().floor.resume_bytes()

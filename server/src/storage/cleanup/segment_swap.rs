@@ -24,7 +24,7 @@ use crate::storage::recovery::unusable::unusable_log;
 use crate::sys::{OpenMode, Sys};
 
 const LOGGER: &str = "corelane_server::storage::segment_swap";
-const SWAP_REMEDY: &str = "remove the .swap files of the directory if the segments that they replace are still there";
+const SWAP_REMEDY: &str = "move the .swap files out of the directory if the segments that they replace are still there";
 
 /// A segment whose files are complete and synced, as `.cleaned`.
 pub(in crate::storage) struct CleanedSegment {

@@ -76,7 +76,7 @@ async fn replay<S: Sys>(sys: &S, root: &Path, name: &str) -> io::Result<bool> {
     if let Some(error) = error {
         return Err(io::Error::other(format!(
             "{error}. After a loss of power, strict topics may lack acknowledged records that only this file had. \
-             Restore the file. To go on without them, remove it and create the empty file {ACCEPTANCE} in its place; \
+             Restore the file. To go on without them, move it away and create the empty file {ACCEPTANCE} in its place; \
              a broker fetches them from the other replicas"
         )));
     }

@@ -19,7 +19,7 @@ use corelane_core::partition::{LogSettings, Segment};
 use corelane_core::record::header::HEADER_BYTES;
 use corelane_core::record::{BatchHeader, EndMarker};
 
-use super::unusable::unusable_log;
+use super::unusable::{corruption_remedy, unusable_log};
 use crate::storage::files::segments::{path_of, remove_segments_durably};
 use crate::sys::{OpenMode, Sys};
 
@@ -213,11 +213,10 @@ impl SegmentToScan<'_> {
         let examined = sys.read_at(log, position, damage.examined_bytes()).await?;
         let (scope, is_last) = (self.scope, self.later.is_empty());
         if let Some(why) = sys.spawn_blocking(move || scope.why_not_torn(&damage, is_last, &examined)).await {
+            let remedy = corruption_remedy(self.settings.tiering.is_some(), position);
             return Err(unusable_log(format!(
                 "{} is corrupt at byte {position}, where offset {next_offset} is next: {kind}. No crash explains that, because \
-                 {why}, so nothing was truncated. Stop the broker, and restore the file, or remove the partition's directory if \
-                 another replica leads it, or give up the records from there on: truncate the file to {position} bytes \
-                 and remove the later segments",
+                 {why}, so nothing was truncated. {remedy}",
                 path.display()
             )));
         }

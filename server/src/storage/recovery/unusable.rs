@@ -7,6 +7,7 @@
 use std::io;
 use std::path::Path;
 
+use corelane_core::base::FilePosition;
 use corelane_core::protocol::ErrorCode;
 
 use crate::storage::append::AppendError;
@@ -33,6 +34,26 @@ pub(crate) fn if_of_folder(folder: &Path, error: io::Error) -> io::Error {
         _ => return error,
     };
     unusable_log(format!("{}: {error}; {remedy}, and start the broker again", folder.display()))
+}
+
+/// The ways to repair a segment that is corrupt at `position`.
+///
+/// A truncated log disowns the remote records behind its end, so the remedy for a tiered log names no truncation.
+pub(super) fn corruption_remedy(is_tiered: bool, position: FilePosition) -> String {
+    let last_resort = if is_tiered {
+        "Do not truncate this tiered log: that gives up its later remote records too. The remote store may have a copy \
+         of the file (docs/operate/damaged-and-cut-records.md, \"Repair a tiered log\")"
+            .to_owned()
+    } else {
+        format!(
+            "Otherwise copy the directory, and give up the records from there on: truncate the file to {position} bytes \
+             and remove the later segments"
+        )
+    };
+    format!(
+        "Stop the broker, and restore the file, or move the partition's directory away if another replica leads it. \
+         {last_resort}"
+    )
 }
 
 /// The error for a partition whose topic has `remote.storage.enable=true`, on a broker with tiered storage off.

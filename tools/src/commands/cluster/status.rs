@@ -98,7 +98,7 @@ fn note_directories(id: NodeId, broker: &health::Broker) -> usize {
     let mut count = 0;
     for disk in &broker.disks {
         let state = if disk.is_full() {
-            "is full; delete topics, lower their retention, or enlarge the disk"
+            "is full; delete topics, lower their retention, or enlarge the disk; for a tiered topic, check the store instead"
         } else if disk.has_failed() {
             "has failed; the broker's log names the cause"
         } else {
