@@ -13,7 +13,16 @@ from harness.monitoring import scraped
 from harness.object_stores import S3Mock
 from harness.session import Session, until_ready
 from harness.waiting import until
-from tiered.logs import BROKER_RESOURCE, LOCAL_START, QUICK_TIERING, SEGMENT_BYTES, SEGMENT_RECORDS, Log, alter, value_at
+from tiered.logs import (
+    BROKER_RESOURCE,
+    LOCAL_START,
+    QUICK_TIERING,
+    SEGMENT_BYTES,
+    SEGMENT_RECORDS,
+    Log,
+    alter,
+    value_at,
+)
 
 REQUEST_TIMED_OUT = 7
 KAFKA_STORAGE_ERROR = 56

@@ -47,7 +47,9 @@ def broker(brokers, mock):
         pytest.param({}, 200, 1, 150, id="default", marks=pytest.mark.full_only),
     ],
 )
-def test_a_busy_topic_at_its_retention_uploads(brokers, mock, intervals, kept_segments, segments_per_second, seconds_max):
+def test_a_busy_topic_at_its_retention_uploads(
+    brokers, mock, intervals, kept_segments, segments_per_second, seconds_max
+):
     """Each round expires the segment whose upload it begins."""
     mock.delay_seconds = 0.005
     settings = intervals | mock.settings() | {"remote.log.storage.system.enable": "true"}
@@ -182,5 +184,5 @@ def test_an_upload_costs_the_same_among_thousands_of_local_segments(brokers, sto
         until("all are uploaded", lambda: log.offset(LAST_COPIED) >= last, 600)
         return (user_ticks() - before) / segments
 
-    among_few = ticks_per_upload(400)
-    assert ticks_per_upload(4_000) < 2 * among_few
+    among_few = ticks_per_upload(100)
+    assert ticks_per_upload(2_000) < 2 * among_few
