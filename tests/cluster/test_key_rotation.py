@@ -202,6 +202,8 @@ def test_copies_from_before_a_rotation_are_restored_as_documented(machines, tmp_
     restore(third)
     third.spawn()
     await_output(third, "was restored from an older copy")
+    third.kill()
+    assert "still runs" in refusal(third, "--recover-quorum")
 
     for node in nodes:
         restore(node)
@@ -254,3 +256,22 @@ def test_the_command_names_other_secrets_and_no_client_can_offer_an_authority(ma
         resources = [{"resource_type": 4, "resource_name": "", "configs": configs}]
         answer = connection.call("IncrementalAlterConfigs", 1, resources=resources).responses[0]
     assert (answer.error, answer.error_message) == (INVALID_REQUEST, "only a node answers in a key rotation")
+
+
+@pytest.mark.full_only
+@pytest.mark.parametrize("command", ["start", "setup"])
+def test_a_join_that_a_rotation_has_overtaken_is_repeated_with_the_new_file(machines, tmp_path, command):
+    (first,) = machines.form(1)
+    late = machines.add()
+    settings = tmp_path / "late.properties"
+    settings.write_text(f"log.dirs={late.directory}\n")
+    set_up = ["setup", "--config", settings, *late.joining_flags(first)]
+    assert corelane(*set_up).returncode == 0
+    run(first, "cluster", "rotate-keys")
+    assert "keys from before a key rotation" in refusal(late)
+    if command == "setup":
+        assert corelane(*set_up).returncode == 0
+        late.start()
+    else:
+        late.join(first)
+    assert (late.directory / "join.key").read_text() == first.join_file.read_text()

@@ -56,7 +56,6 @@ fn action(before: Operations<'_>, name: &str, value: Option<&str>) -> Option<Str
     let action = match (name, value) {
         (BALANCE, Some(_)) => "started a balance",
         (keys::REQUEST, Some(_)) => "started a key rotation",
-        (keys::ROTATION, None) if before.is_rotating_keys() => "cancelled the key rotation",
         (BALANCE, None) => "cancelled the balance",
         (RUN, Some(plan)) if Plan::parse(plan).version == 0 => "started a rolling restart",
         (RUN, None) if awaiting_restart(before).is_empty() => "ended the rolling restart",

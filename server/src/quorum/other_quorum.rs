@@ -21,6 +21,7 @@ use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use corelane_core::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use corelane_core::protocol::messages::{DescribeQuorumRequest, FetchRequest};
+use corelane_tls::OTHER_KEYS;
 
 use super::start::unusable;
 use super::{LOGGER, Quorum, store};
@@ -94,7 +95,13 @@ impl<S: ShardSys> Quorum<S> {
     async fn ask(&self, config: &ReplicaConfig, address: Address) -> Option<Answer> {
         let sys = &self.shard.sys;
         let timeout_ms = config.quorum.request_timeout_ms;
-        let mut channel = self.connect(&address).await.ok()?;
+        let mut channel = match self.connect(&address).await {
+            // This node may be a copy from before a key rotation. Its cluster still runs.
+            Err(error) if config.quorum.recovers && error.to_string().contains(OTHER_KEYS) => {
+                return Some(Answer { address, epoch: LeaderEpoch(1), leader: None });
+            }
+            connected => connected.ok()?,
+        };
         let wanted = FetchPartition { current_leader_epoch: 0, last_fetched_epoch: 0, ..Default::default() };
         let fetch = anonymous_fetch(Some(config.node.cluster_id.clone()), wanted);
         let fetched = within(sys, timeout_ms, channel.call(&fetch)).await.ok()?;

@@ -1,7 +1,9 @@
 //! The TLS configuration of one listener: its certificate and its client authentication.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use corelane_core::base::Timestamp;
 use corelane_core::config::{ConfigError, ListenerSecurity, SecurityProtocol};
 use corelane_core::protocol::KafkaString;
 use corelane_core::security::Principal;
@@ -10,6 +12,7 @@ use corelane_core::security::mapping::MappingRules;
 use corelane_tls::{Certificates, Parts, Purpose, ReadFile, Renewable, Session, trusted};
 use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
+use rustls::pki_types::UnixTime;
 use rustls::server::{NoClientAuth, danger::ClientCertVerifier};
 use rustls::sign::SingleCertAndKey;
 
@@ -59,9 +62,16 @@ impl TlsListener {
         self.stores.config()
     }
 
-    /// Its certificates, once a key rotation has retired some that it trusted.
-    pub(crate) fn trust_after_retirement(&self) -> Option<Arc<Certificates>> {
-        self.stores.after_retirement()
+    /// Whether a key rotation has retired the authority of a client that was accepted before.
+    pub(crate) fn has_retired(&self, session: &Session, now: Timestamp) -> bool {
+        let Some((stores, (own, issuers))) =
+            self.stores.after_retirement().zip(session.peer_certificates().split_first())
+        else {
+            return false;
+        };
+        let now = UnixTime::since_unix_epoch(Duration::from_millis(now.0.unsigned_abs()));
+        let verifier = TrustStoreVerifier::new(stores.trusted().to_vec(), true, self.config().crypto_provider());
+        !verifier.is_ok_and(|verifier| verifier.verify_client_cert(own, issuers, now).is_ok())
     }
 
     /// The principal of a client, by its certificate or anonymous. After an error, the connection must be closed.

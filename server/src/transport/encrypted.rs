@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use corelane_core::base::FilePosition;
+use corelane_core::base::{FilePosition, Timestamp};
 use corelane_core::limits::{
     TLS_FAREWELL_MS_MAX, TLS_HANDSHAKE_JOBS_MAX, TLS_HANDSHAKE_MS_MAX, TLS_HANDSHAKE_TOTAL_MS_MAX, TLS_RECEIVE_BYTES,
     TLS_SEND_BYTES,
@@ -20,7 +20,7 @@ use rustls::ServerConfig;
 
 use crate::sys::{Sys, is_zero_copy_receive};
 use crate::task_sync::{Either, Progress, Semaphore, first_of};
-use crate::tls::PrincipalError;
+use crate::tls::{PrincipalError, TlsListener};
 
 const LOGGER: &str = "corelane_server::connection::transport::encrypted";
 
@@ -57,6 +57,11 @@ pub(crate) struct Encrypted<E = ServerSide> {
 }
 
 impl Encrypted {
+    /// False once the connection has moved. Its next shard asks again.
+    pub(super) fn has_retired_key(&self, listener: &TlsListener, now: Timestamp) -> bool {
+        self.session.borrow().as_deref().is_some_and(|session| listener.has_retired(session, now))
+    }
+
     /// Performs the handshake from the client's first byte on. After an error the connection must be closed. A client
     /// that speaks TLS has got an alert by then.
     pub(super) async fn begin<S: Sys>(
@@ -85,12 +90,6 @@ impl<E: Engine> Encrypted<E> {
         RefMut::map(self.session.borrow_mut(), |session| {
             session.as_deref_mut().expect("a connection is not used here once it has moved")
         })
-    }
-
-    /// The peer's certificates. There are none once the connection has moved.
-    pub(super) fn peer_chain(&self) -> Vec<Vec<u8>> {
-        let session = self.session.borrow();
-        session.iter().flat_map(|it| it.peer_certificates()).map(|certificate| certificate.to_vec()).collect()
     }
 
     /// Takes the session out, including received bytes that are not decrypted yet.

@@ -68,9 +68,7 @@ impl<S: Sys> Transport<S> {
 
     /// Whether a key rotation has retired the authority of the client's certificate.
     pub(crate) fn has_retired_key(&self, listener: &TlsListener) -> bool {
-        let Some((tls, trust)) = self.tls.get().zip(listener.trust_after_retirement()) else { return false };
-        let chain = tls.peer_chain();
-        !chain.is_empty() && !trust.accepts(&chain, self.sys.wall())
+        self.tls.get().is_some_and(|tls| tls.has_retired_key(listener, self.sys.wall()))
     }
 
     /// As [`Sys::receive`](crate::sys::Sys::receive).

@@ -31,6 +31,8 @@ pub(super) enum OperationError {
     InvalidKeyRequest,
     #[error("this is no answer to the present phase of a key rotation")]
     OtherPhase,
+    #[error("a key rotation cannot be cancelled; `corelane cluster status` says what it waits for")]
+    Rotating,
 
     // Balances and removals.
     #[error("{RATE} must be a positive number of bytes a second")]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::config::BrokerConfig;
 use corelane_core::limits::{BALANCE_ID_BYTES_MAX, METADATA_CHANGE_RECORDS_MAX};
-use corelane_core::metadata::keys::{ANSWER, REQUEST};
+use corelane_core::metadata::keys::{ANSWER, REQUEST, ROTATION};
 use corelane_core::metadata::operations::{BALANCE, EXCLUDED, NodeState, PREFIX, RATE, STATE, parse_node_key};
 use corelane_core::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, MetadataRecord, healing, quoted};
 use corelane_core::protocol::ApiError;
@@ -53,6 +53,10 @@ pub(super) fn check_change(
         // The guards of the running copies depend on it.
         (None, None) if name == healing::REBUILDING && image.operations().rebuilding().is_some() => {
             Err(OperationError::Rebuilding)
+        }
+        // Old keys would go on working, and nothing would say so.
+        (None, None) if [REQUEST, ROTATION].contains(&name) && image.operations().is_rotating_keys() => {
+            Err(OperationError::Rotating)
         }
         (_, None) => Ok(()),
         _ => Err(OperationError::UnknownSetting(quoted(name).to_owned())),

@@ -17,9 +17,10 @@ use super::stores::{ReadFile, trusted};
 use super::verifier::ServerVerifier;
 
 const TRUST_STORE: &str = "ssl.truststore.location";
-const OTHER_KEYS: &str = "its certificate is from an authority that this side does not know. If the cluster has rotated \
-                          its keys, this node was removed, was restored from an older copy, or has an old join file. \
-                          Join with a new data directory, and the join.key of a running member";
+/// The cause of a failed handshake between two nodes, of which one has missed a key rotation.
+pub const OTHER_KEYS: &str = "one of the two nodes has keys from before a key rotation: it has an old join file, was \
+                              removed, or was restored from an older copy. That is the node which `corelane cluster \
+                              status` shows as absent; docs/operate/rotate-keys.md tells how it returns";
 
 /// Where systems keep the authorities that browsers trust. Java brings its own.
 pub const PUBLIC_AUTHORITIES: &[&str] = &[

@@ -72,14 +72,9 @@ impl Certificates {
         &self.trusted
     }
 
+    /// Whether a node with this trust store accepts this chain, apart from its hosts and its own dates.
     fn trusts_itself(&self, now: Timestamp) -> bool {
-        self.accepts(&self.chain, now)
-    }
-
-    /// Whether a node with this trust store accepts the chain of a node, apart from its hosts and its own dates.
-    #[must_use]
-    pub fn accepts(&self, chain: &[Vec<u8>], now: Timestamp) -> bool {
-        let chain: Vec<CertificateDer<'_>> = chain.iter().map(|it| it.as_slice().into()).collect();
+        let chain: Vec<CertificateDer<'_>> = self.chain.iter().map(|it| it.as_slice().into()).collect();
         let Some((own, issuers)) = chain.split_first() else { return false };
         let (start, end) = validity(own).unwrap_or_default();
         let at = UnixTime::since_unix_epoch(Duration::from_secs((now.0 / 1_000).max(start).min(end).unsigned_abs()));

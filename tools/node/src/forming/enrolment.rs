@@ -14,6 +14,7 @@ use corelane_tools::support::output::quoted;
 
 use super::join_file::JoinFile;
 use super::new_member::NewMember;
+use super::node_keys::NodeKeys;
 use super::{DEFAULT_PORT, Forming, invitation, own_address, parse_controller, parse_own_host};
 
 /// The options that say which cluster a node is for.
@@ -94,6 +95,12 @@ impl Enrolment {
             joins: self.join.clone().zip(key),
             replaces: self.replace.is_some(),
         })
+    }
+
+    /// Whether this node must be enrolled again, because a key rotation has overtaken its first join.
+    pub(crate) fn is_overtaken(&self, config: &BrokerConfig) -> Result<bool, Failure> {
+        let Some(Ok(file)) = self.join_file.as_deref().map(JoinFile::read) else { return Ok(false) };
+        NodeKeys::is_overtaken(&Directory { path: config.log_dir.clone().into() }, &file)
     }
 
     /// The flags have no effect on a member, so they must describe it.

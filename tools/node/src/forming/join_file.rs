@@ -6,6 +6,7 @@ use std::path::Path;
 
 use corelane_core::text_file::decode_text;
 use corelane_tools::authority::cluster::ClusterAuthority;
+use corelane_tools::storage::member::directory::Directory;
 use corelane_tools::support::durable_file::write_secret;
 use corelane_tools::support::failure::Failure;
 use corelane_tools::support::output::note;
@@ -38,6 +39,11 @@ impl JoinFile {
         Ok(file)
     }
 
+    /// The file of that name in a member's directory, if it is a join file.
+    pub(super) fn kept_in(directory: &Directory, name: &str) -> Option<Self> {
+        Self::parse(&fs::read(directory.path.join(name)).ok()?)
+    }
+
     pub(super) fn write(&self, path: &Path) -> Result<(), Failure> {
         write_secret(path, self.to_text())
     }
@@ -51,7 +57,7 @@ impl JoinFile {
         Self { others: all.iter().filter(|it| *it != self.authority.certificate()).cloned().collect(), ..self }
     }
 
-    pub(super) fn parse(bytes: &[u8]) -> Option<Self> {
+    fn parse(bytes: &[u8]) -> Option<Self> {
         // A file that was pasted may be indented.
         let text = decode_text(bytes).lines().map(str::trim).collect::<Vec<_>>().join("\n");
         let (head, stores) = text.split_at(text.find("-----BEGIN")?);

@@ -121,7 +121,8 @@ impl NewMember<'_> {
         self.store(&stores, member)?;
         // The cluster must be able to admit nodes after its first one has left.
         let copy = self.directory.path.join(JOIN_FILE);
-        if !copy.exists() {
+        let kept = JoinFile::kept_in(self.directory, JOIN_FILE);
+        if kept.is_none_or(|kept| kept.authority.generation() < join_file.authority.generation()) {
             join_file.write(&copy)?;
             note(format!("corelane: {} is a copy of the secret join file; only joins need it", copy.display()));
         }
@@ -142,18 +143,14 @@ impl NewMember<'_> {
             return Err(of_other_cluster(self.directory, &identity.cluster_id, &join_file.cluster_id));
         }
         self.check_addresses(&config)?;
-        // A member that has lost its stores gets both from the file.
-        let join_file = match NodeKeys::read(self.directory) {
-            Ok(keys) => keys.current(join_file)?,
-            Err(_) => join_file,
-        };
+        let join_file = NodeKeys::current(self.directory, join_file)?;
         self.write(&self.issue(&join_file, &config)?.0, &member)
     }
 
     /// Gives a node whose first join a key rotation has overtaken the keys of a newer file, if the cluster takes them.
     pub(super) fn catch_up(&self, address: &Address, config: &BrokerConfig) -> Result<(), Failure> {
         let Ok(join_file) = JoinFile::read(self.join_file) else { return Ok(()) };
-        if join_file.authority.generation() <= NodeKeys::read(self.directory)?.generation() {
+        if !NodeKeys::is_overtaken(self.directory, &join_file)? {
             return Ok(());
         }
         let (stores, mut peers) = self.issue(&join_file, config)?;

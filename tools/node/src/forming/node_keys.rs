@@ -70,40 +70,48 @@ fn perform(config: &BrokerConfig, duty: &Duty) -> Result<Performed, Failure> {
 }
 
 impl NodeKeys {
-    pub(super) fn read(directory: &Directory) -> Result<Self, Failure> {
+    fn read(directory: &Directory) -> Result<Self, Failure> {
         let [certificate, issuer] = read_store(&directory.path.join(KEY_STORE), chain_in)?;
         let trusted = read_store(&directory.path.join(CLUSTER_TRUST_STORE), trusted_in)?;
         Ok(Self { directory: directory.clone(), certificate, issuer, trusted })
     }
 
-    pub(super) fn generation(&self) -> Generation {
+    fn generation(&self) -> Generation {
         generation_of(&self.issuer).unwrap_or_default()
     }
 
-    /// The join file from which this member may take a certificate: `given`, or else its own. It keeps its trust.
-    pub(super) fn current(&self, given: JoinFile) -> Result<JoinFile, Failure> {
-        let is_current = |file: &JoinFile| {
-            self.trusted.contains(file.authority.certificate()) && file.authority.generation() >= self.generation()
+    /// The join file from which a member may take a certificate: `given`, or else its own. It keeps its trust.
+    pub(super) fn current(directory: &Directory, given: JoinFile) -> Result<JoinFile, Failure> {
+        let own = JoinFile::kept_in(directory, JOIN_FILE);
+        let Ok(keys) = Self::read(directory) else {
+            // It has lost a store, and gets both from the newer file.
+            return Ok(own.filter(|own| own.authority.generation() > given.authority.generation()).unwrap_or(given));
         };
-        let found = [Some(given), self.join_file(JOIN_FILE)].into_iter().flatten().find(is_current);
-        found.map(|file| file.trusting(&self.trusted)).ok_or_else(|| {
+        let is_current = |file: &JoinFile| {
+            keys.trusted.contains(file.authority.certificate()) && file.authority.generation() >= keys.generation()
+        };
+        let found = [Some(given), own].into_iter().flatten().find(is_current);
+        found.map(|file| file.trusting(&keys.trusted)).ok_or_else(|| {
             Failure::new("the join file is from before or after a key rotation, and does not fit this node's keys")
                 .remedy("Name the join.key in the first data directory of another member.")
         })
+    }
+
+    /// Whether a key rotation has overtaken the first join of this node, by the evidence of that file.
+    pub(super) fn is_overtaken(directory: &Directory, file: &JoinFile) -> Result<bool, Failure> {
+        Ok(directory.stage()?.is_some() && file.authority.generation() > Self::read(directory)?.generation())
     }
 
     fn path(&self, name: &str) -> PathBuf {
         self.directory.path.join(name)
     }
 
-    fn join_file(&self, name: &str) -> Option<JoinFile> {
-        JoinFile::parse(&fs::read(self.path(name)).ok()?)
-    }
-
     fn step(&mut self, duty: &Duty, id: NodeId, cluster_id: &str) -> Result<Outcome, Failure> {
         self.follow_trust(duty)?;
-        let next = self.join_file(NEXT_JOIN_FILE);
-        let latest = next.as_ref().map(|it| it.authority.generation()).unwrap_or_default().max(self.generation());
+        let next = JoinFile::kept_in(&self.directory, NEXT_JOIN_FILE);
+        // Authorities are retired by their generation, so one that any node has trusted is never used again.
+        let used = self.trusted.iter().filter_map(|it| generation_of(it)).fold(self.generation(), Ord::max);
+        let latest = next.as_ref().map(|it| it.authority.generation()).unwrap_or_default().max(used);
         let has_switched = duty.own.as_ref() == Some(&self.issuer);
         let next = next.filter(|it| match duty.phase {
             Phase::Offer => it.authority.generation() == duty.generation,
@@ -111,7 +119,7 @@ impl NodeKeys {
         });
         match (duty.phase, next) {
             (Phase::Done, _) => {}
-            (Phase::Offer, next) if self.generation() < duty.generation && latest <= duty.generation => {
+            (Phase::Offer, next) if used < duty.generation && latest <= duty.generation => {
                 let authority = match next {
                     Some(next) => next.authority,
                     None => ClusterAuthority::of_node(duty.generation, id)?,
@@ -143,7 +151,9 @@ impl NodeKeys {
             return Ok(());
         }
         // The join file comes first, so that a repeated step cannot skip it.
-        if let Some(file) = self.join_file(JOIN_FILE).filter(|it| it.authority.generation() > Generation(0)) {
+        if let Some(file) =
+            JoinFile::kept_in(&self.directory, JOIN_FILE).filter(|it| it.authority.generation() > Generation(0))
+        {
             file.trusting(&trusted).write(&self.path(JOIN_FILE))?;
         }
         self.directory.write(CLUSTER_TRUST_STORE, trust_store(&trusted)?)?;

@@ -7,7 +7,7 @@ use clap::Args;
 use corelane_client::Destination;
 use corelane_control::health::{self, NodeReport};
 use corelane_core::config::CLUSTER_TRUST_STORE;
-use corelane_core::metadata::keys::{NO_KEYS, REQUEST};
+use corelane_core::metadata::keys::{NO_KEYS, Phase, REQUEST};
 use corelane_core::metadata::operations::{Operations, UNKNOWN_NAME};
 
 use super::operations::{self, POLL_INTERVAL, retry_through_outage};
@@ -23,12 +23,14 @@ const QUIET: Duration = Duration::from_secs(10);
 const JOIN_FILES: &str =
     "Each node saves a new join.key in its first data directory. Copies of the old one stop working.";
 /// The ends of the names of settings that hold or name a secret.
-const SECRETS: [&str; 7] = [
+const SECRETS: [&str; 9] = [
     "ssl.keystore.location",
     "ssl.keystore.key",
     "sasl.jaas.config",
     "delegation.token.secret.key",
     "client.secret",
+    "corelane.console.password",
+    "corelane.web.client.config",
     "aws.secret.access.key",
     "aws.credentials.file",
 ];
@@ -44,8 +46,6 @@ pub(crate) struct RotateArguments {
 impl RotateArguments {
     pub(super) fn run(&self, admin: &mut Admin) -> Result<(), Failure> {
         note_other_secrets(admin)?;
-        let settings = retry_through_outage(admin, &operations::read)?;
-        let earlier = settings.get(REQUEST);
         let id = random_id()?.to_string();
         retry_through_outage(admin, &|admin| operations::write(admin, &[(REQUEST, Some(&id))], false))
             .map_err(explain)?;
@@ -56,19 +56,23 @@ impl RotateArguments {
         note("The cluster carries this out, also after Ctrl-C.");
         let begun = Instant::now();
         let mut told = None;
-        let mut has_shown = false;
+        let mut first = None;
         loop {
             let settings = retry_through_outage(admin, &operations::read)?;
             let now = Operations(&settings);
-            // The broker that answers may be behind. A later request, as of a removal, replaces this one.
-            let is_new = settings.get(REQUEST).is_some_and(|request| Some(request) != earlier);
-            if is_new && !now.is_rotating_keys() {
-                return line("The nodes have new keys. The old ones no longer work.");
+            // The broker that answers may be behind, and a later request may replace this one.
+            let rotation = now.rotation();
+            first = first.or(rotation.filter(|it| it.request == id).map(|it| it.generation));
+            match first.zip(rotation) {
+                Some((first, it)) if it.generation >= first && it.phase == Phase::Done => {
+                    return line("The nodes have new keys. The old ones no longer work.");
+                }
+                None if begun.elapsed() >= QUIET && now.get(REQUEST) != Some(&id) => {
+                    let failure = Failure::new("the broker does not show this rotation; another may have replaced it");
+                    return Err(failure.remedy("Repeat the command."));
+                }
+                _ => {}
             }
-            if has_shown && begun.elapsed() >= QUIET && !settings.contains_key(REQUEST) {
-                return Err(Failure::new("the rotation was cancelled").remedy("Repeat the command."));
-            }
-            has_shown |= is_new;
             if begun.elapsed() >= QUIET
                 && let Some(cause) = cause_of_wait(admin).filter(|cause| told.as_ref() != Some(cause))
             {

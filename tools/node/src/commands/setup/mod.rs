@@ -86,8 +86,8 @@ impl Setup {
         user.retain(|setting| port.is_none() || setting.name != LISTENERS);
         let draft = port.map(|_| file.draft(LISTENERS, None)).transpose()?;
         match &member {
-            Some(config) => self.enrolment.check_repeated(config, &user)?,
-            None => self.enrol(&self.enrolment.newcomer(user, port)?, service)?,
+            Some(config) if !self.enrolment.is_overtaken(config)? => self.enrolment.check_repeated(config, &user)?,
+            _ => self.enrol(&self.enrolment.newcomer(user, port)?, service)?,
         }
         if let Some(draft) = draft {
             draft.commit()?;
