@@ -10,7 +10,7 @@ const SWAPPINESS_MAX: u64 = 10;
 /// The lowest memory limit under which tests/containers puts load on a broker.
 const LIMIT_MIB_MIN: usize = 128;
 
-/// The limit of a container or a service, which the broker's buffers follow.
+/// The limit of a container, a service or the machine, which the broker's buffers follow.
 pub(super) fn limit(machine: &Machine) -> Finding {
     let Some(bytes) = memory_bytes_max_in(&|path| machine.read(path.to_str()?).ok()) else {
         return Finding::fine("none");
