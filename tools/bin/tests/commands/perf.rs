@@ -218,6 +218,14 @@ fn runs_are_kept_compared_and_drawn() {
     let json = compared(&[&path("first.run"), &path("second.run"), "--json"]);
     assert!(json.lines().any(|line| line.contains("\"p50 ms\"") && field(line, "ratio") > 1.0), "{json}");
 
+    let names = "log.retention.hours log.roll.hours num.io.threads num.network.threads num.replica.fetchers";
+    let overrides = Vec::from_iter(names.split(' ').map(|name| format!("--override={name}=7")));
+    let other = Broker::start(&Vec::from_iter(overrides.iter().map(String::as_str)));
+    other.ok("perf producer", &[&load[..], &["--result", &path("other.run")]].concat(), b"");
+    let folded = compared(&[&path("first.run"), &path("other.run")]);
+    assert!(folded.contains("settings of the brokers differ") && !folded.contains("num.partitions"), "{folded}");
+    assert!(compared(&[&path("first.run"), &path("other.run"), "--all-settings"]).contains("num.partitions"));
+
     let consumed = ["--topic", "kept", "--num-records", "4000", "--result", &path("read.run")];
     broker.ok("perf consumer", &[&consumed[..], &["--html", &path("read.html")]].concat(), b"");
     let page = std::fs::read_to_string(path("read.html")).unwrap();

@@ -13,6 +13,9 @@ use super::outcome::write_file;
 use crate::support::failure::Failure;
 use crate::support::output::{line, print_json, table};
 
+/// Two kinds of brokers differ in dozens of settings, which would bury the figures.
+const BROKER_SETTINGS_SHOWN_MAX: usize = 5;
+
 /// Arguments of `corelane perf compare`.
 #[derive(Args, Debug)]
 pub(super) struct CompareArguments {
@@ -22,6 +25,9 @@ pub(super) struct CompareArguments {
     /// Write an HTML page with all runs to this file.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
+    /// List the brokers' settings that differ, even if they are more than five.
+    #[arg(long)]
+    all_settings: bool,
     /// Print each figure as a JSON object.
     #[arg(long, short = 'J')]
     json: bool,
@@ -58,7 +64,7 @@ impl CompareArguments {
             if number > 0 {
                 line("")?;
             }
-            print(first_name, name, &comparison)?;
+            print(first_name, name, &comparison, self.all_settings)?;
         }
         let Some(path) = &self.html else { return Ok(()) };
         let named: Vec<(&str, &Run)> = runs.iter().map(|(name, run)| (name.as_str(), run)).collect();
@@ -75,7 +81,7 @@ fn read(path: &Path) -> Result<Run, Failure> {
     Run::decode(&bytes).map_err(|error| Failure::new(format!("{}: {error}", shown(path))))
 }
 
-fn print(first: &str, second: &str, comparison: &Comparison) -> Result<(), Failure> {
+fn print(first: &str, second: &str, comparison: &Comparison, lists_all: bool) -> Result<(), Failure> {
     let row = |figure: &corelane_perf::comparison::Figure| {
         let ratio = figure
             .ratio()
@@ -91,13 +97,20 @@ fn print(first: &str, second: &str, comparison: &Comparison) -> Result<(), Failu
     }
     line("")?;
     let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "-".to_owned());
+    let is_of_broker = |name: &str| name.starts_with("broker ");
+    let of_broker = comparison.differences.iter().filter(|(name, ..)| is_of_broker(name)).count();
+    let folds = !lists_all && of_broker > BROKER_SETTINGS_SHOWN_MAX;
     let rows: Vec<Vec<String>> = comparison
         .differences
         .iter()
+        .filter(|(name, ..)| !(folds && is_of_broker(name)))
         .map(|(name, first, second)| vec![name.clone(), text(first), text(second)])
         .collect();
     for each in table(&["DIFFERENCE", first, second], &[], &rows) {
         line(each)?;
+    }
+    if folds {
+        line(format!("\n{of_broker} settings of the brokers differ. --all-settings lists them."))?;
     }
     Ok(())
 }
