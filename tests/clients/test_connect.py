@@ -2,6 +2,7 @@
 records under kills."""
 
 import random
+import re
 import threading
 import time
 
@@ -10,10 +11,11 @@ import pytest
 from confluent_kafka import TopicPartition
 
 from harness.broker import ApacheKafka
-from harness.connect import MirrorMaker, Refused, Worker
+from harness.connect import JavaProgram, MirrorMaker, Refused, Worker
 from harness.connection import Connection
 from harness.drivers import Confluent, KafkaError
 from harness.errors import COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR
+from harness.paths import REPOSITORY
 from harness.records import assert_same, by_partition, numbered
 from harness.topics import create_topic
 from harness.waiting import until
@@ -202,6 +204,31 @@ def test_kills_with_a_source_that_writes_exactly_once(brokers, broker_kind, work
     assert list(dict.fromkeys(out.read_text().splitlines())) == expected
     with capsys.disabled():
         print(f"\n{broker_kind}: {cycles} kills, {len(expected)} lines once each")
+
+
+class MirrorMakerOfManual(JavaProgram):
+    tool = MirrorMaker.tool
+
+
+@pytest.mark.full_only
+def test_the_manuals_mirror_copies_no_aborted_record(brokers, broker_kind, programs, tmp_path):
+    source, target = (brokers.create(broker_kind, **SETTINGS).start() for _ in range(2))
+    create_topic(source, "fills", partitions=1)
+    create_topic(target, "fills", partitions=1)
+    producer = confluent_kafka.Producer({"bootstrap.servers": source.address, "transactional.id": "fills"})
+    producer.init_transactions(60)
+    for value in ("first", "aborted", "last"):
+        producer.begin_transaction()
+        producer.produce("fills", value)
+        producer.flush(60)
+        (producer.abort_transaction if value == "aborted" else producer.commit_transaction)(60)
+    page = (REPOSITORY / "docs/start/streams-and-connect.md").read_text()
+    lines = re.findall(r"# mirror.properties\n(.*?)```", page, re.DOTALL)[0].splitlines()
+    addresses = {"kafka.bootstrap.servers": source.address, "corelane.bootstrap.servers": target.address}
+    mirror = programs(MirrorMakerOfManual(tmp_path / "mirror", dict(it.split("=", 1) for it in lines) | addresses))
+    mirror.spawn()
+    while_alive(lambda: "last" in committed_values(target, "fills"), "the last record is copied", mirror)
+    assert committed_values(target, "fills") == ["first", "last"]
 
 
 @pytest.mark.full_only
