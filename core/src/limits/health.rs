@@ -12,6 +12,9 @@ pub const DISK_WARNING_PERCENT: u64 = 90;
 /// A certificate is a finding once it has fewer days left.
 pub const CERTIFICATE_WARNING_DAYS: i64 = 14;
 
+/// Missing logs that a start names in warnings, if other replicas have them.
+pub const MISSING_LOG_WARNINGS_MAX: usize = 5;
+
 /// Topics or brokers that the text of one finding names.
 pub const FINDING_NAMES_MAX: usize = 5;
 

@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use corelane_core::config::{ConfigError, ListenerSecurity, list_elements};
 use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::ServerName;
 use rustls::sign::CertifiedKey;
 use rustls::version::{TLS12, TLS13};
 use rustls::{SignatureAlgorithm, SupportedProtocolVersion};
 
 use super::own_key;
 use super::stores::{self, ReadFile};
+use super::verifier::verify_host;
 
 const LOCATION: &str = "ssl.keystore.location";
 const CIPHER_SUITES: &str = "ssl.cipher.suites";
@@ -60,6 +62,13 @@ impl Parts {
              or use another key"
         );
         Err(security.error(CIPHER_SUITES, &message))
+    }
+
+    /// Whether a client that connects to `host` would refuse the local certificate for its names.
+    #[must_use]
+    pub fn lacks_host(&self, host: &str) -> bool {
+        let own = self.key.as_ref().and_then(|key| key.cert.first());
+        own.zip(ServerName::try_from(host).ok()).is_some_and(|(own, host)| verify_host(own, &host).is_err())
     }
 }
 

@@ -60,12 +60,16 @@ impl ServerVerifier {
             verify_server_cert_signed_by_trust_anchor(&parsed()?, authorities, intermediates, now, algorithms.all)
         })?;
         if self.checks_host {
-            match Version1::read(end_entity) {
-                Some(leaf) => version_1::verify_host(&leaf, server_name)?,
-                None => verify_server_name(&parsed()?, server_name)?,
-            }
+            verify_host(end_entity, server_name)?;
         }
         Ok(())
+    }
+}
+
+pub(crate) fn verify_host(certificate: &CertificateDer<'_>, host: &ServerName<'_>) -> Result<(), Error> {
+    match Version1::read(certificate) {
+        Some(leaf) => Ok(version_1::verify_host(&leaf, host)?),
+        None => verify_server_name(&ParsedCertificate::try_from(certificate)?, host),
     }
 }
 

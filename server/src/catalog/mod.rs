@@ -100,6 +100,8 @@ pub struct StartFacts {
     pub(crate) has_lost_lease_in_pause: Arc<AtomicBool>,
     /// Logs that the start has found shorter than their checkpoints.
     pub(crate) shortened_logs: Arc<SharedSet<PartitionKey>>,
+    /// Counts the logs of which the start has found no trace, and that other replicas have.
+    pub(crate) missing_logs: Arc<AtomicUsize>,
     /// The bound ports of each listener: one, or one for each shard. The system chooses them where the setting is 0.
     pub(crate) ports: Vec<Vec<u16>>,
     /// The records of coordinators are in the partitions that their ids map to. Set once, by shard 0.

@@ -102,6 +102,7 @@ pub struct Ready {
     /// Partitions that it opened.
     pub partitions: usize,
     pub is_active_controller: bool,
+    pub has_scram_users: bool,
 }
 
 /// Runs one shard of a node, or its control thread, until the node has stopped.
@@ -186,6 +187,7 @@ async fn lead<S: ShardSys>(
         lease_end_ns: Arc::default(),
         has_lost_lease_in_pause: Arc::default(),
         shortened_logs: Arc::default(),
+        missing_logs: Arc::default(),
         cluster_node: config.is_broker.then_some(config.node_id),
         incarnation_id: config.is_broker.then(|| Uuid::from_random(shard.random_bits())),
         ports: listeners.iter().map(|listener| listener.port_numbers(shard)).collect(),
@@ -253,7 +255,8 @@ async fn lead<S: ShardSys>(
     start_tasks(connections, listeners);
     let partitions = shard.catalog().held_partitions();
     node.phase.set(Phase::Running);
-    ready(Ready { listening, cluster_id: first.meta.cluster_id, partitions, is_active_controller });
+    let has_scram_users = shard.catalog().image.scram_credentials().next().is_some();
+    ready(Ready { listening, cluster_id: first.meta.cluster_id, partitions, is_active_controller, has_scram_users });
 
     let failure = match first_of(stopped, shard.call(control, AwaitFailure)).await {
         Either::First(()) => {

@@ -11,8 +11,10 @@
 //! | its directory is reported | the same | our controller no longer counts the replica as complete | nothing is left to do |
 
 use std::io;
+use std::sync::atomic::Ordering;
 
 use corelane_core::base::{NodeId, Offset};
+use corelane_core::limits::MISSING_LOG_WARNINGS_MAX;
 use corelane_core::metadata::{Partition, directory};
 
 use crate::catalog::{Catalog, Topic};
@@ -55,6 +57,9 @@ pub(super) fn check(
     check_reported(catalog, partition, node)?;
     // Otherwise the replica may have been assigned while the node was down.
     if is_sole || !is_online || known_end > Offset(0) {
+        if !is_sole && known_end == Offset(0) && !may_name_missing(catalog, topic, key) {
+            return Ok(());
+        }
         let outcome = if is_sole && end.is_none() && topic.settings.log.tiering.is_some() {
             "the broker goes on behind the records in the remote store, and no other replica has the later ones. If a \
              disk is missing from log.dirs, stop the broker, add it, and move this folder away. Keep it: it has the \
@@ -72,6 +77,20 @@ pub(super) fn check(
         tracing::warn!(folder = %folder.display(), end, checkpoint, "log is missing or has lost its end; {outcome}");
     }
     Ok(())
+}
+
+/// A node that replaces a dead one lacks all its logs, so only the first few get a warning.
+fn may_name_missing(catalog: &Catalog, topic: &Topic, key: PartitionKey) -> bool {
+    let before = catalog.start.missing_logs.fetch_add(1, Ordering::Relaxed);
+    if before == MISSING_LOG_WARNINGS_MAX {
+        tracing::warn!(
+            "further logs are missing, as is usual on a new disk; the broker fetches them too, and names them at DEBUG"
+        );
+    }
+    if before >= MISSING_LOG_WARNINGS_MAX {
+        tracing::debug!(partition = %topic.partition_name(key.index), "log is missing");
+    }
+    before < MISSING_LOG_WARNINGS_MAX
 }
 
 /// As [`check`], for a log whose journal is gone. Nothing shows how many records it lacks.

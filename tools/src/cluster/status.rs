@@ -38,6 +38,9 @@ pub(crate) struct Status {
     /// The state and the disks of each broker, and its report if it gives one.
     nodes: Vec<Value>,
     findings: Vec<Value>,
+    /// Partitions whose preferred replica is in sync, and does not lead.
+    #[serde(skip)]
+    pub(crate) displaced_leaders: usize,
     #[serde(skip)]
     pub(crate) facts: Facts,
 }
@@ -133,7 +136,8 @@ fn ask_brokers(admin: &mut Admin, facts: &mut Facts, asks_all: bool) {
 
 fn ask_broker(admin: &mut Admin, id: NodeId, broker: &mut health::Broker) {
     // A broker with a wrong address still reaches the controllers, so they take it for healthy.
-    if !admin.answers(id) {
+    if let Err(failure) = admin.probe(id) {
+        broker.rejection = failure.is_rejection().then(|| failure.to_string());
         broker.state = BrokerState::Silent;
         return;
     }
@@ -261,6 +265,7 @@ pub(crate) fn describe_brokers(admin: &mut Admin) -> Result<Status, Failure> {
         facts.partitions.set_rack(broker.broker_id, broker.rack.as_deref());
     }
     let mut lacking = Vec::new();
+    let mut displaced_leaders = 0;
     for topic in admin.topics(None)? {
         let name = topic.name.as_deref().unwrap_or_default();
         for partition in &topic.partitions {
@@ -268,6 +273,9 @@ pub(crate) fn describe_brokers(admin: &mut Admin) -> Result<Status, Failure> {
             let is_missing = |id: &NodeId| is_offline || !partition.isr_nodes.contains(id);
             let missing: Vec<NodeId> = partition.replica_nodes.iter().copied().filter(is_missing).collect();
             facts.partitions.add(name, partition.leader_id, &partition.replica_nodes, &missing);
+            if partition.replica_nodes.first().is_some_and(|id| *id != partition.leader_id && !is_missing(id)) {
+                displaced_leaders += 1;
+            }
             if is_offline || !missing.is_empty() {
                 lacking.push(Lacking {
                     topic: name.to_owned(),
@@ -296,5 +304,12 @@ pub(crate) fn describe_brokers(admin: &mut Admin) -> Result<Status, Failure> {
     };
     let mut brokers: Vec<Broker> = cluster.brokers.iter().map(broker).collect();
     brokers.compact_sort_by_key(|broker| broker.id);
-    Ok(Status { cluster_id: cluster.cluster_id.to_string(), brokers, lacking, facts, ..Status::default() })
+    Ok(Status {
+        cluster_id: cluster.cluster_id.to_string(),
+        brokers,
+        lacking,
+        displaced_leaders,
+        facts,
+        ..Status::default()
+    })
 }

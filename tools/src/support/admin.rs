@@ -285,12 +285,25 @@ impl Admin {
 
     /// Whether a broker answers a small request.
     pub(crate) fn answers(&mut self, broker: NodeId) -> bool {
-        self.run(admin::metadata(Some(&[])).to(Destination::Node(broker))).is_ok()
+        self.probe(broker).is_ok()
+    }
+
+    /// As [`answers`](Self::answers), with the cause.
+    pub(crate) fn probe(&mut self, broker: NodeId) -> Result<(), Failure> {
+        self.run(admin::metadata(Some(&[])).to(Destination::Node(broker))).map(drop)
     }
 
     /// The named topics, or all of them.
     pub fn topics(&mut self, names: Option<&[String]>) -> Result<Vec<MetadataResponseTopic>, Failure> {
         Ok(self.metadata(names)?.topics)
+    }
+
+    /// Counts those of these topics that the user may not describe.
+    pub(crate) fn count_forbidden(&mut self, names: &[String]) -> Result<usize, Failure> {
+        if names.is_empty() {
+            return Ok(0);
+        }
+        Ok(self.topics(Some(names))?.iter().filter(|it| it.error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED).count())
     }
 
     /// All partitions of these topics, each of which must exist.

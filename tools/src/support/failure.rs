@@ -18,21 +18,27 @@ pub enum Failure {
         broker: Option<(ErrorCode, String)>,
         /// The arguments conflict, so nothing was attempted.
         is_of_usage: bool,
+        /// TLS or the login failed, and would fail again.
+        is_rejection: bool,
     },
 }
 
 impl Failure {
     pub fn new(what: impl Into<String>) -> Self {
-        Self::Because { what: what.into(), remedy: None, broker: None, is_of_usage: false }
+        Self::Because { what: what.into(), remedy: None, broker: None, is_of_usage: false, is_rejection: false }
     }
 
     /// A usage error: the arguments conflict or are incomplete.
     pub fn of_usage(what: impl Into<String>) -> Self {
-        Self::Because { what: what.into(), remedy: None, broker: None, is_of_usage: true }
+        Self::Because { what: what.into(), remedy: None, broker: None, is_of_usage: true, is_rejection: false }
     }
 
     pub(crate) fn is_of_usage(&self) -> bool {
         matches!(self, Self::Because { is_of_usage: true, .. })
+    }
+
+    pub(crate) fn is_rejection(&self) -> bool {
+        matches!(self, Self::Because { is_rejection: true, .. })
     }
 
     /// The broker's error code, if the failure has one.
@@ -106,7 +112,10 @@ impl fmt::Display for Failure {
 
 impl From<RequestError> for Failure {
     fn from(error: RequestError) -> Self {
-        let failure = Self::new(error.to_string());
+        let mut failure = Self::new(error.to_string());
+        if let Self::Because { is_rejection, .. } = &mut failure {
+            *is_rejection = matches!(error, RequestError::Connection { error: ConnectionError::Refused(_), .. });
+        }
         match &error {
             RequestError::Connection { address, error: ConnectionError::Unreachable(_) } => failure.remedy(format!(
                 "Is a broker running at {address}? Start one with `corelane start`, or name another with \

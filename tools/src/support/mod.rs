@@ -19,7 +19,7 @@ pub(crate) mod name_pattern;
 pub mod nohup;
 pub mod notices;
 pub mod output;
-pub(crate) mod password;
+pub mod password;
 pub(crate) mod producer_options;
 pub mod profiles;
 pub mod random;

@@ -15,7 +15,8 @@ const CONTROL_H: u8 = 0x08;
 const CONTROL_U: u8 = 0x15;
 const DELETE: u8 = 0x7f;
 
-pub(crate) fn read(user: &str, file: Option<&Path>) -> Result<String, Failure> {
+/// Without a file, it asks for the password of `user`.
+pub fn read(user: &str, file: Option<&Path>) -> Result<String, Failure> {
     let password = match file {
         Some(path) => {
             let of_path = |error: std::io::Error| Failure::new(format!("{}: {error}", path.display()));

@@ -61,6 +61,8 @@ pub enum BrokerState {
 pub struct Broker {
     pub state: BrokerState,
     pub address: String,
+    /// The failure of TLS or of the login, if that is why it is silent.
+    pub rejection: Option<String>,
     pub report: Option<NodeReport>,
     pub clock: Option<ClockOffset>,
     pub disks: Vec<Disk>,

@@ -58,12 +58,22 @@ fn of_broker(facts: &Facts, id: NodeId, broker: &Broker) -> Option<Finding> {
         BrokerState::Fenced => of_down_broker(facts, id),
         BrokerState::Silent => {
             let (address, leads) = (&broker.address, facts.partitions.led_by(id));
+            let (why, remedy) = match &broker.rejection {
+                Some(why) => (
+                    format!(" TLS or the login fails: {why}"),
+                    "Its certificate needs the host that it advertises, which --host sets. This lists the addresses:",
+                ),
+                None => (
+                    String::new(),
+                    "Check that it runs, and that advertised.listeners has its address. This lists the addresses:",
+                ),
+            };
             let finding = Finding::new(
                 Kind::BrokerSilent,
                 &[id],
                 &format!("Broker {id} does not answer"),
-                &format!("It is registered at {address}. It still leads {}.", counted(leads, "partition")),
-                "Check that it runs, and that advertised.listeners has its address. This lists the addresses:",
+                &format!("It is registered at {address}. It still leads {}.{why}", counted(leads, "partition")),
+                remedy,
                 "cluster describe",
             );
             Finding { severity: if leads > 0 { Severity::Unavailable } else { finding.severity }, ..finding }

@@ -12,6 +12,8 @@ use corelane_tools::storage::member::settings::{self, NODE_ID, Place};
 use corelane_tools::support::failure::Failure;
 use corelane_tools::support::output::quoted;
 
+use super::certificate_hosts;
+use super::first_user::{self, FirstUser, FirstUserArguments};
 use super::join_file::JoinFile;
 use super::new_member::NewMember;
 use super::node_keys::NodeKeys;
@@ -40,6 +42,8 @@ pub(crate) struct Enrolment {
     /// The port for clients. The next one is for controllers, and the one after it for other brokers [default: 9092].
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_533), requires = "member")]
     port: Option<u16>,
+    #[command(flatten)]
+    first_user: FirstUserArguments,
 }
 
 /// A node that is not a member yet.
@@ -52,6 +56,8 @@ pub(crate) struct Newcomer {
     /// The file is read at once, because the owner of the data may not be allowed to.
     joins: Option<(Address, JoinFile)>,
     replaces: bool,
+    /// Its file is read at once too.
+    first_user: Option<FirstUser>,
 }
 
 impl Enrolment {
@@ -67,6 +73,7 @@ impl Enrolment {
             host: self.host.clone(),
             moves: false,
             port: self.port,
+            first_user: self.first_user.clone(),
         }
     }
 
@@ -94,6 +101,7 @@ impl Enrolment {
             is_host_named: forming.named_host().is_some(),
             joins: self.join.clone().zip(key),
             replaces: self.replace.is_some(),
+            first_user: self.first_user.read()?,
         })
     }
 
@@ -154,6 +162,11 @@ impl Newcomer {
         let controllers = Vec::from_iter(self.joins.as_ref().map(|(address, _)| address.clone()));
         let config = self.member().provisional(&controllers)?;
         settings::check(&config, &self.place, &self.user)?;
+        if self.joins.is_none() {
+            first_user::check(self.first_user.as_ref(), &config, &self.user)?;
+        } else if !self.is_host_named {
+            certificate_hosts::check_chosen(&config, &self.place.host)?;
+        }
         Ok(config)
     }
 
@@ -170,7 +183,7 @@ impl Newcomer {
     pub(crate) fn enrol(&self) -> Result<(), Failure> {
         match &self.joins {
             Some((address, key)) => self.member().join(address, key, self.replaces)?,
-            None => self.member().found()?,
+            None => self.member().found(self.first_user.as_ref())?,
         }
         own_address::record(&self.directory, (!self.is_host_named).then_some(&self.place.host))
     }

@@ -4,9 +4,11 @@
 //! there, so the flags may be repeated or left out.
 
 mod admission;
+mod certificate_hosts;
 pub(crate) mod enrolment;
 mod first_join;
 pub(crate) mod first_start;
+mod first_user;
 mod home_identity;
 pub(crate) mod identity_file;
 mod join_file;
@@ -31,6 +33,8 @@ use corelane_tools::support::output::note;
 use corelane_tools::support::value_error::ValueError;
 
 pub(crate) use self::first_join::{FirstJoin, Joining};
+use self::first_user::FirstUserArguments;
+pub(crate) use self::first_user::needs_scram_user;
 use self::identity_file::IdentityFile;
 use self::join_file::JoinFile;
 use self::new_member::{NewMember, of_other_cluster};
@@ -69,6 +73,8 @@ pub(crate) struct Forming {
     /// and the one after it for other brokers [default: 9092].
     #[arg(long, value_name = "PORT", conflicts_with = "from_environment", help_heading = None::<&str>)]
     pub(crate) port: Option<u16>,
+    #[command(flatten)]
+    first_user: FirstUserArguments,
 }
 
 /// The settings of a start, and its tasks in forming a cluster.
@@ -132,6 +138,7 @@ impl Forming {
             NewMember { directory: &directory, user: &user, place, join_file: &join_file }
                 .catch_up(address, &config)?;
         }
+        certificate_hosts::note_mismatched(&config);
         let invitation = self.cluster.as_ref().and_then(|_| invitation(&config, &join_file, "corelane start"));
         let mut startup = Startup { config, notices, given, first_join: None, invitation };
         if let Some(stage) = directory.stage()? {
@@ -179,8 +186,13 @@ impl Forming {
                 return Err(Failure::new(format!("--move: {} has no {SETTINGS}", directory.path.display()))
                     .remedy("Name the member's directory with --override log.dirs=DIRECTORY, or leave --move out."));
             }
-            (None, Some(address)) => new.join(address, &JoinFile::read(join_file)?, false)?,
-            (None, None) => new.found()?,
+            (None, Some(address)) => {
+                if self.named_host().is_none() {
+                    certificate_hosts::check_chosen(&new.provisional(std::slice::from_ref(address))?, &new.place.host)?;
+                }
+                new.join(address, &JoinFile::read(join_file)?, false)?;
+            }
+            (None, None) => new.found(self.first_user.read()?.as_ref())?,
         }
         own_address::record(directory, self.named_host().is_none().then_some(&new.place.host))
     }
@@ -282,11 +294,14 @@ fn invitation(config: &BrokerConfig, join_file: &Path, command: &str) -> Option<
     let join_file = if own.exists() { &own } else { join_file };
     let (address, name) = (Address { host, port }, Path::new(join_file.file_name()?).display());
     let path = join_file.display();
+    let inter_broker = config.cluster.inter_broker_listener;
+    let has_tls = config.broker_listeners().any(|it| it != inter_broker && config.security[it].protocol.has_tls());
+    let host = if has_tls { "Add its settings, and --host with a name that its certificate has.\n" } else { "" };
     join_file.exists().then(|| {
         format!(
             "To add a node, copy the secret file {path} to its machine, and run there:\n    \
              {command} --join {address} --join-file {name}\n\
-             With three nodes, `corelane cluster grow` replicates the topics."
+             {host}With three nodes, `corelane cluster grow` replicates the topics."
         )
     })
 }

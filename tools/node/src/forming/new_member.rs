@@ -22,6 +22,7 @@ use corelane_tools::support::output::note;
 use corelane_tools::support::random::random_id;
 
 use super::admission;
+use super::first_user::{self, FirstUser};
 use super::join_file::JoinFile;
 use super::node_keys::NodeKeys;
 use super::peers::{Members, Peers};
@@ -38,8 +39,10 @@ pub(super) struct NewMember<'a> {
 
 impl NewMember<'_> {
     /// Makes a new directory, or that of a single node, the first of a cluster.
-    pub(super) fn found(&self) -> Result<(), Failure> {
-        let identity = find_identity(&self.check(&[])?)?;
+    pub(super) fn found(&self, first: Option<&FirstUser>) -> Result<(), Failure> {
+        let provisional = self.check(&[])?;
+        first_user::check(first, &provisional, self.user)?;
+        let identity = find_identity(&provisional)?;
         self.directory.check_format()?;
         if self.directory.stage()?.is_some() {
             return Err(Failure::new(format!("{} has begun to join a cluster", self.directory.path.display()))
@@ -62,7 +65,12 @@ impl NewMember<'_> {
         // The first snapshot comes before meta.properties, so an interrupted format leaves its folder.
         let metadata = metadata_folder(&config);
         let leftovers: &[&Path] = if has_metadata_log(&config) { &[] } else { &[&metadata] };
-        let directories = scan(&config, &cluster_id, leftovers)?;
+        let mut directories = scan(&config, &cluster_id, leftovers)?;
+        match first {
+            Some(first) if identity.is_some() => first_user::note_unused(first),
+            Some(first) => first.credentials()?.iter().for_each(|user| directories.add_user(user)),
+            None => {}
+        }
         let is_new = existing.is_none();
         let join_file = match existing {
             Some(existing) => existing,

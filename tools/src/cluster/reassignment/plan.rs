@@ -143,14 +143,7 @@ impl Survey {
     pub(crate) fn hidden_topics(&self, admin: &mut Admin) -> Result<usize, Failure> {
         let unlisted = self.disks.replicas.keys().filter(|(at, _)| self.names.binary_search(at).is_err());
         let names = Vec::from_iter(unlisted.map(|(at, _)| at.topic.clone()).collect_set());
-        if names.is_empty() {
-            return Ok(0);
-        }
-        Ok(admin
-            .topics(Some(&names))?
-            .iter()
-            .filter(|it| it.error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED)
-            .count())
+        admin.count_forbidden(&names)
     }
 
     fn include(&mut self, id: NodeId) {

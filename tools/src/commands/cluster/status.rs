@@ -19,6 +19,9 @@ const DEGRADED: u8 = 3;
 const UNAVAILABLE: u8 = 4;
 const WARNINGS: u8 = 5;
 
+/// Fewer partitions are not worth the advice to elect their preferred leaders.
+const DISPLACED_LEADERS_MIN: usize = 10;
+
 /// Arguments of `corelane cluster status`.
 #[derive(Args, Debug)]
 pub(crate) struct StatusArguments {
@@ -128,6 +131,13 @@ fn print(status: &Status, found: &[Finding], lists_partitions: bool, flags: &str
         let remedy = parts.join("`");
         line(format!("\n{severity}: {title}\n  {cause}\n  {remedy}\n    {command}"))?;
     }
+    if are_leaders_uneven(status) {
+        let command = health::with_connection("corelane cluster elect", flags);
+        let count = status.displaced_leaders;
+        line(format!(
+            "\n{count} partitions are not led by their preferred replica. This evens them out:\n    {command}"
+        ))?;
+    }
     if status.lacking.is_empty() {
         return line("\nAll replicas are in sync.");
     }
@@ -142,6 +152,13 @@ fn print(status: &Status, found: &[Finding], lists_partitions: bool, flags: &str
         ));
     }
     Ok(())
+}
+
+/// The restart of one node displaces less than half of the leaders, and one in maintenance is meant to lead nothing.
+fn are_leaders_uneven(status: &Status) -> bool {
+    let led: usize = status.brokers.iter().map(|broker| broker.leads).sum();
+    let are_all_up = status.facts.brokers.keys().all(|id| state(&status.facts, *id) == "up");
+    are_all_up && status.displaced_leaders >= DISPLACED_LEADERS_MIN.max(led.div_ceil(2))
 }
 
 /// The figures have no spaces, so that scripts can count the columns.

@@ -38,7 +38,7 @@ pub(crate) struct Setup {
     enrolment: Enrolment,
     /// Format an empty directory, and add it to log.dirs. A running node uses it after its next restart.
     #[arg(long, value_name = "DIRECTORY")]
-    #[arg(conflicts_with_all = ["cluster", "join", "join_file", "replace", "host", "port"])]
+    #[arg(conflicts_with_all = ["cluster", "join", "join_file", "replace", "host", "port", "first_user"])]
     add_disk: Option<PathBuf>,
 }
 

@@ -24,7 +24,7 @@ use self::recovery::Recovery;
 use self::restart::Program;
 use crate::container::output::{kafka_ready_lines, to_properties};
 use crate::container::{Container, notice_of_loopback};
-use crate::forming::{FirstJoin, Forming, Joining, Startup, allow_rotations, first_start};
+use crate::forming::{FirstJoin, Forming, Joining, Startup, allow_rotations, first_start, needs_scram_user};
 use crate::protection::{Protection, safeguards};
 
 mod cores;
@@ -190,6 +190,7 @@ impl Start {
         START_NOTICES.get_or_init(|| notices::bounded(&notices));
         let started = Instant::now();
         let is_broker = config.is_broker;
+        let needs_user = is_broker && needs_scram_user(&config);
         let ready_file = ready_file.map(ReadyFile::writer).zip(config.advertised.first().cloned());
         let kafka_lines = self.from_environment.then(|| kafka_ready_lines(&config));
         // This runs on the thread of shard 0.
@@ -197,6 +198,12 @@ impl Start {
             protection.record();
             if let Some(recovery) = recovery {
                 recovery.finish();
+            }
+            if needs_user && !ready.has_scram_users {
+                note(
+                    "corelane: nobody can log in: the listeners take only SCRAM, and there is no user. Open a PLAINTEXT \
+                     listener on localhost for one start, and run `corelane users set` (docs/start/secure-cluster.md)",
+                );
             }
             print_ready(&ready, started, is_broker);
             let endpoints = web.map(|web| web.serve(&ready)).unwrap_or_default();

@@ -26,7 +26,8 @@ use super::ports;
 
 /// The flags that count for one start, without a value and with one.
 const ONE_TIME_SWITCHES: [&str; 2] = ["--move", "--recover-quorum"];
-const ONE_TIME_OPTIONS: [&str; 6] = ["--cluster", "--host", "--join", "--join-file", "--port", "--replace"];
+const ONE_TIME_OPTIONS: [&str; 8] =
+    ["--cluster", "--first-user", "--host", "--join", "--join-file", "--password-file", "--port", "--replace"];
 const POLL: Duration = Duration::from_millis(10);
 
 // The running node tells the check these by variables, because an older program would refuse flags.

@@ -86,6 +86,12 @@ impl GrowArguments {
                     admin = Admin::new(cluster.driver());
                     format!("Waiting for the cluster: {}", failure.to_string().lines().next().unwrap_or_default())
                 }
+                Err(failure) if failure.is_rejection() => {
+                    return Err(failure.remedy(
+                        "Every broker must accept these client settings, and its certificate needs the host that it \
+                         advertises. `corelane start --move` with --host changes that host. Then repeat this command.",
+                    ));
+                }
                 Err(failure) => return Err(failure),
             };
             if progressed_at.elapsed() > Duration::from_secs(self.timeout) {
@@ -136,9 +142,9 @@ fn learn_brokers(admin: &mut Admin, cluster: &mut Cluster) -> Result<(), Failure
     Ok(())
 }
 
-/// A failure without a code is a lost connection.
+/// A failure without a code is a lost connection, unless TLS or the login has failed.
 fn is_temporary(failure: &Failure) -> bool {
-    failure.code().is_none_or(ErrorCode::is_retriable)
+    !failure.is_rejection() && failure.code().is_none_or(ErrorCode::is_retriable)
 }
 
 fn next_step(admin: &mut Admin) -> Result<Step, Failure> {
@@ -175,8 +181,8 @@ fn next_step(admin: &mut Admin) -> Result<Step, Failure> {
         }
     }
     let done = format!("Done. Every partition has at least {REPLICAS} replicas in sync.");
-    let lines: Vec<String> =
-        nodes.remarks(&topics).into_iter().chain(min_isr::remarks(admin, &topics)?).chain([done]).collect();
+    let remarks = nodes.remarks(&topics).into_iter().chain(nodes.remark_on_hidden(admin, &topics));
+    let lines: Vec<String> = remarks.chain(min_isr::remarks(admin, &topics)?).chain([done]).collect();
     Ok(Step::Finished(lines.join("\n")))
 }
 

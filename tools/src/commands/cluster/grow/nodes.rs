@@ -1,7 +1,8 @@
 //! The steps that concern nodes: three brokers, three voters, and the defaults for new topics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use corelane_client::admin::describe_log_dirs;
 use corelane_client::{AdminRequest, Destination, ErrorCode};
 use corelane_coordinators::group::OFFSETS_TOPIC_NAME;
 use corelane_coordinators::share::state::SHARE_STATE_TOPIC_NAME;
@@ -125,6 +126,24 @@ impl Nodes {
         Ok(Some(Step::Changed(format!("Created {topic}."))))
     }
 
+    /// `None` if the user sees every topic that lies on the disks.
+    pub(super) fn remark_on_hidden(&self, admin: &mut Admin, topics: &Topics) -> Option<String> {
+        let has_acls = self.brokers.values().any(|it| it.settings.text(AUTHORIZER).is_some_and(|it| !it.is_empty()));
+        (has_acls && !matches!(self.hidden_topics(admin, topics), Ok(0)))
+            .then(|| "Topics that this user may not describe have not grown. A super user sees all.".to_owned())
+    }
+
+    fn hidden_topics(&self, admin: &mut Admin, topics: &Topics) -> Result<usize, Failure> {
+        let mut unlisted = BTreeSet::new();
+        for id in self.ids() {
+            let response = admin.run(describe_log_dirs(Destination::Node(id), None))?;
+            refused(response.error_code, None)?;
+            let names = response.results.iter().flat_map(|directory| &directory.topics).map(|it| it.name.to_string());
+            unlisted.extend(names.filter(|name| !topics.contains(name)));
+        }
+        admin.count_forbidden(&Vec::from_iter(unlisted))
+    }
+
     /// The things that the command could not do.
     pub(super) fn remarks(&self, topics: &Topics) -> Vec<String> {
         let mut remarks = Vec::new();
@@ -137,9 +156,6 @@ impl Nodes {
         }
         for voter in self.quorum.current_voters.iter().filter(|voter| is_away(&self.quorum, voter)) {
             remarks.push(format!("Voter {} is away. Start or replace it before another fails.", voter.replica_id));
-        }
-        if self.brokers.values().any(|broker| broker.settings.text(AUTHORIZER).is_some_and(|it| !it.is_empty())) {
-            remarks.push("Topics that this user may not describe have not grown. A super user sees all.".to_owned());
         }
         if self.stays_low(SHARE_FACTOR) && !topics.contains(SHARE_STATE_TOPIC_NAME) {
             remarks.push(format!(
