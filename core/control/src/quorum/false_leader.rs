@@ -51,10 +51,6 @@ impl FalseLeader {
         self.of_other_cluster.len()
     }
 
-    pub(super) fn give_up_later(&mut self, now: Monotonic, fault: QuorumFault) {
-        self.give_up.get_or_insert((now.plus_ms(FALSE_LEADER_WAIT_MS_MAX), fault));
-    }
-
     pub(super) fn deadline(&self) -> Option<Monotonic> {
         self.give_up.as_ref().map(|(at, _)| *at)
     }
@@ -83,7 +79,7 @@ impl Replica {
         }
         self.false_leader.ignored = Some((leader, epoch));
         if !self.is_among(self.voters()) {
-            self.false_leader.give_up_later(self.now, loss);
+            self.false_leader.give_up.get_or_insert((self.now.plus_ms(FALSE_LEADER_WAIT_MS_MAX), loss));
         }
         // The true leader may have an earlier epoch. A broker has promised nothing, so it can go back.
         if !self.config.is_controller {

@@ -44,12 +44,9 @@ impl Replica {
         if self.leading().is_some() {
             return;
         }
-        let is_voter = self.is_among(self.voters());
-        let controllers = self.known_controllers().len() + usize::from(is_voter);
+        let controllers = self.known_controllers().len() + usize::from(self.is_among(self.voters()));
         if 2 * self.false_leader.note_other_cluster(from) > controllers {
             self.fault = Some(QuorumFault::OtherHistory);
-        } else if !is_voter {
-            self.false_leader.give_up_later(self.now, QuorumFault::OtherHistory);
         }
     }
 }

@@ -37,6 +37,16 @@ fn a_node_of_another_history_ends_with_its_log_and_disturbs_nobody() {
 }
 
 #[test]
+fn one_controller_of_another_history_ends_no_broker_while_nobody_leads() {
+    let stranger = cluster(Some(1), 1).nodes.remove(&3).unwrap();
+    let mut nodes = cluster(Some(2), 10);
+    nodes.nodes.insert(3, stranger);
+    nodes.isolated.extend([2]);
+    nodes.run(60_000);
+    assert_eq!(nodes.get(9).replica.fault(), None);
+}
+
+#[test]
 fn a_node_that_has_missed_the_history_id_is_not_refused() {
     let mut nodes = cluster(None, 1);
     let follower = nodes.followers()[0];
