@@ -4,6 +4,7 @@ import re
 import shutil
 
 from cluster.test_forming import QUICK, corelane
+from cluster.test_forming_guards import create_on
 from harness.waiting import until
 
 PARTITIONS = 30
@@ -20,8 +21,8 @@ def await_in_sync(node):
 
 def test_the_status_suggests_an_election_if_one_broker_leads_for_the_others(machines):
     first, second, _ = machines.form(settings=QUICK)
-    assignment = ",".join(["2:1:3"] * PARTITIONS)
-    assert corelane("topics", "create", "t", "--replica-assignment", assignment, "-b", first.address).returncode == 0
+    for index in range(PARTITIONS):
+        create_on(first, f"t{index}", 2, 1, 3)
     await_in_sync(first)
     assert ADVICE not in status(first)
     second.stop()
