@@ -1,8 +1,10 @@
 """Does `corelane tiered verify` name each kind of damage, and nothing in a sound store?"""
 
 import base64
+import os
 import shutil
 import struct
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -71,6 +73,28 @@ def test_each_damage_is_named(tiered_broker, store):
         ("orphan", None, key(orphan)),
     ]
     assert findings[0]["last_offset"] == 5 * SEGMENT_RECORDS - 1
+
+
+def test_only_the_folders_of_other_programs_may_be_closed(tiered_broker, store):
+    log = Log.create(tiered_broker, "orders")
+    log.fill(2)
+    log.await_tiered()
+
+    def without_privileges():
+        before = ["setpriv", "--bounding-set=-all", "--inh-caps=-all"] if os.getuid() == 0 else []
+        overrides = [f"--override={name}={value}" for name, value in tiered_settings(store).items()]
+        line = [*before, tiered_broker.binary, "tiered", "verify", *overrides, "-b", tiered_broker.address]
+        return subprocess.run(line, capture_output=True, text=True, check=False)
+
+    for name in ("lost+found", "other-program"):
+        (store / name).mkdir(0o000)
+    done = without_privileges()
+    assert done.returncode == 0 and "1 remote segment: 0 gaps, 0 missing" in done.stdout, done
+    [own] = store.glob("orders-*/0")
+    own.chmod(0o000)
+    done = without_privileges()
+    own.chmod(0o700)
+    assert done.returncode == 1 and "cannot be listed: Permission denied" in done.stderr, done
 
 
 def flip(file, position):

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::segment::RemoteSegment;
+use crate::base::Uuid;
 use crate::partition_key::PartitionKey;
 use crate::protocol::wire::{DecodeError, KafkaString, Reader};
 
@@ -38,6 +39,13 @@ impl ObjectKeys {
         let [log, indexes, manifest] = SUFFIXES.map(|suffix| format!("{stem}{suffix}"));
         Self { log, indexes, manifest }
     }
+}
+
+/// Whether a part of a key ends with a topic id, as the folder of a topic's objects does.
+#[must_use]
+pub fn is_topic_folder(name: &str) -> bool {
+    // An id may have dashes too.
+    name.match_indices('-').any(|(dash, _)| Uuid::parse(&name[dash + 1..]).is_some())
 }
 
 /// The plugin records these with `rsm.config.custom.metadata.fields.include`.

@@ -18,6 +18,7 @@ use bytes::Bytes;
 use corelane_core::limits::{
     STORE_PART_BYTES, STORE_SILENCE_MS_MAX, STORE_STEP_BYTES, STORE_SYNC_MS_MAX, STORE_THREADS_MAX, STORE_UPLOADS_MAX,
 };
+use corelane_core::remote::objects::is_topic_folder;
 use corelane_core::remote::store::{StoreError, StoreFault};
 use rustix::buffer::spare_capacity;
 use rustix::fs::{Advice, fadvise};
@@ -96,10 +97,10 @@ impl Directory {
         self.writes.run_blocking(Box::new(job)).await
     }
 
-    pub(crate) async fn list(&self, prefix: String) -> Result<Vec<(String, u64)>, StoreError> {
+    pub(crate) async fn list(&self, prefix: String, enough: usize) -> Result<Vec<(String, u64)>, StoreError> {
         let root = self.root.clone();
         let job = move |progress: &Progress| {
-            root.list(&prefix, progress).map_err(|error| root.failed("listed", &prefix, &error))
+            root.list(&prefix, enough, progress).map_err(|error| root.failed("listed", &prefix, &error))
         };
         self.reads.run_blocking(Box::new(job)).await
     }
@@ -178,24 +179,35 @@ impl Root {
         Ok(())
     }
 
-    fn list(&self, prefix: &str, progress: &Progress) -> io::Result<Vec<(String, u64)>> {
+    fn list(&self, prefix: &str, enough: usize, progress: &Progress) -> io::Result<Vec<(String, u64)>> {
         fs::read_dir(&self.0)?;
+        let first = &prefix[..prefix.rfind('/').map_or(0, |end| end + 1)];
         let mut objects = Vec::new();
-        let mut folders = vec![prefix[..prefix.rfind('/').map_or(0, |end| end + 1)].to_owned()];
-        while let Some(folder) = folders.pop() {
-            for entry in allow(ErrorKind::NotFound, fs::read_dir(self.0.join(&folder)))?.into_iter().flatten() {
-                progress.step().map_err(io::Error::other)?;
-                let entry = entry?;
-                let key = format!("{folder}{}", entry.file_name().to_string_lossy());
-                // A file system's own folder is closed to all but root.
-                if !key.starts_with(prefix) || staged_name(&key).is_some() || key == "lost+found" {
-                    continue;
+        let mut folders = vec![first.to_owned()];
+        while objects.len() < enough
+            && let Some(folder) = folders.pop()
+        {
+            let mut read_folder = || -> io::Result<()> {
+                for entry in allow(ErrorKind::NotFound, fs::read_dir(self.0.join(&folder)))?.into_iter().flatten() {
+                    progress.step().map_err(io::Error::other)?;
+                    let entry = entry?;
+                    let key = format!("{folder}{}", entry.file_name().to_string_lossy());
+                    if !key.starts_with(prefix) || staged_name(&key).is_some() {
+                        continue;
+                    }
+                    match allow(ErrorKind::NotFound, entry.metadata())? {
+                        Some(found) if found.is_dir() => folders.push(key + "/"),
+                        Some(found) => objects.push((key, found.len())),
+                        None => {}
+                    }
                 }
-                match allow(ErrorKind::NotFound, entry.metadata())? {
-                    Some(found) if found.is_dir() => folders.push(key + "/"),
-                    Some(found) => objects.push((key, found.len())),
-                    None => {}
-                }
+                Ok(())
+            };
+            let is_foreign = folder != first && !folder.split('/').any(is_topic_folder);
+            match read_folder() {
+                // Another user's folder, such as `lost+found`.
+                Err(error) if error.kind() == ErrorKind::PermissionDenied && is_foreign => {}
+                read => read?,
             }
         }
         Ok(objects)

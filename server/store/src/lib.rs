@@ -105,13 +105,14 @@ impl Store {
         done.map(|()| Bytes::new())
     }
 
-    async fn list(&self, prefix: String) -> Result<Vec<(String, u64)>, StoreError> {
+    /// It may end once it has `enough` objects.
+    async fn list(&self, prefix: String, enough: usize) -> Result<Vec<(String, u64)>, StoreError> {
         if let Some((folder, _)) = prefix.rsplit_once('/') {
             check_key(folder)?;
         }
         let mut objects = match &self.backend {
-            Backend::Directory(directory) => directory.list(prefix).await?,
-            Backend::Bucket(bucket) => bucket.list(&prefix).await?,
+            Backend::Directory(directory) => directory.list(prefix, enough).await?,
+            Backend::Bucket(bucket) => bucket.list(&prefix, enough).await?,
         };
         objects.sort_unstable();
         Ok(objects)

@@ -82,6 +82,7 @@ fn objects_are_written_read_listed_and_deleted() {
     assert_eq!(store.list("t-").unwrap(), [("t-1/0/a.log".into(), segment.len() as u64), ("t-2/0/b".into(), 10)]);
     assert_eq!(store.list("t-2/0/").unwrap().len(), 1);
     assert_eq!(store.list("none/").unwrap(), []);
+    assert!(store.has_any("t-2/").unwrap() && !store.has_any("none/").unwrap());
 
     for key in ["t-1/0/a.log", "t-1/0/a.log", "t-2/0/b", "marker"] {
         store.call(delete(key)).unwrap();

@@ -104,10 +104,22 @@ impl BlockingStore {
     /// # Errors
     /// The listing has failed, or made no progress.
     pub fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, StoreError> {
+        self.list_until(prefix, usize::MAX)
+    }
+
+    /// Whether an object begins with `prefix`.
+    ///
+    /// # Errors
+    /// The listing has failed, or made no progress.
+    pub fn has_any(&self, prefix: &str) -> Result<bool, StoreError> {
+        Ok(!self.list_until(prefix, 1)?.is_empty())
+    }
+
+    fn list_until(&self, prefix: &str, enough: usize) -> Result<Vec<(String, u64)>, StoreError> {
         let (answer, answered) = mpsc::channel();
         let store = Arc::clone(&self.0.store);
         let prefix = prefix.to_owned();
-        self.0.spawn(Box::pin(async move { drop(answer.send(store.list(prefix).await)) }));
+        self.0.spawn(Box::pin(async move { drop(answer.send(store.list(prefix, enough).await)) }));
         answered.recv().unwrap_or_else(|_| Err(ended()))
     }
 }

@@ -183,14 +183,14 @@ impl Bucket {
         Ok(())
     }
 
-    pub(crate) async fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, StoreError> {
+    pub(crate) async fn list(&self, prefix: &str, enough: usize) -> Result<Vec<(String, u64)>, StoreError> {
         let mut objects = Vec::new();
         let mut page_token = None;
         loop {
             let options = PaginatedListOptions { page_token: page_token.clone(), ..Default::default() };
             let page = self.s3.list_paginated(Some(prefix), options).await.map_err(explain)?;
             objects.extend(page.result.objects.into_iter().map(|object| (object.location.into(), object.size)));
-            match page.page_token.filter(|token| !token.is_empty()) {
+            match page.page_token.filter(|token| !token.is_empty() && objects.len() < enough) {
                 None => return Ok(objects),
                 next if next == page_token => return Err(unavailable("the store repeats a page of its listing")),
                 next => page_token = next,

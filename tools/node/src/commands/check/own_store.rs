@@ -40,14 +40,14 @@ impl Evidence {
         if !partitions.iter().any(|(name, path)| name.topic == METADATA_TOPIC && has_records(path)) {
             return Ok(());
         }
-        // Kafka writes no marker. So one folder of each topic is looked for.
+        // Kafka writes no marker. So the folder of each topic is looked for.
         let mut folders = BTreeMap::new();
         for (name, path) in partitions.iter().filter(|(name, _)| !name.topic.starts_with("__")) {
-            folders.entry(&name.topic).or_insert((name.partition, path));
+            folders.entry(&name.topic).or_insert(path);
         }
-        for (topic, (partition, path)) in folders.iter().take(STORE_WITNESSES_MAX) {
+        for (topic, path) in folders.iter().take(STORE_WITNESSES_MAX) {
             let Some(id) = topic_id(path) else { continue };
-            if !store.list(&format!("{}{topic}-{id}/{partition}/", config.key_prefix))?.is_empty() {
+            if store.has_any(&format!("{}{topic}-{id}/", config.key_prefix))? {
                 return Ok(());
             }
         }
