@@ -32,12 +32,12 @@ def tiered_log(broker) -> tuple[Log, int]:
     return log, log.await_tiered()
 
 
-def await_refusal(log: Log) -> None:
+def await_refusal(log: Log, offset: int = 0) -> None:
     """Fetches a remote record until that fails."""
     with Session(log.broker.address) as session:
 
         def error() -> int:
-            answer = session.fetch(log.topic, 0, max_wait_ms=500, min_bytes=1)
+            answer = session.fetch(log.topic, offset, partition=log.partition, max_wait_ms=500, min_bytes=1)
             assert not answer.records, "a later record was served instead"
             return answer.error
 

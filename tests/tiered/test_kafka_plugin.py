@@ -9,9 +9,10 @@ from harness.tiered_kafka import plugin_settings, succeed
 from harness.topics import create_topic
 from harness.transactor import END_KEEPING
 from harness.waiting import until
-from tiered.ledger import SECONDS_MAX, Ledger, verify
-from tiered.logs import LOCAL_START, SEGMENT_RECORDS, TIERED_TOPIC, TOPIC_RESOURCE, Log, alter, value_at
+from tiered.ledger import SECONDS_MAX, Ledger, run_tiered, verify
+from tiered.logs import LOCAL_START, LOG_END, SEGMENT_RECORDS, TIERED_TOPIC, TOPIC_RESOURCE, Log, alter, value_at
 from tiered.test_lost_logs import begin_transaction, delete_before
+from tiered.test_metadata_topic import METADATA
 
 COMPRESSED = {
     "rsm.config.compression.enabled": "true",
@@ -99,4 +100,27 @@ def test_we_read_kafkas_uploads_and_continue_them(brokers, store, more):
     ledger.write()
     ledger.await_tiered()
     ledger.check()
-    assert verify(ours.address, settings) == (0, [])
+    assert verify(ours.address, settings, "--records") == (0, [])
+
+
+@pytest.mark.full_only
+@pytest.mark.parametrize("more", [{}, COMPRESSED], ids=["plain", "compressed"])
+def test_the_list_of_kafkas_uploads_is_rebuilt_for_both_kinds_of_broker(brokers, store, more):
+    settings = plugin_settings(store) | {"node.id": 1, "rlmm.config.remote.log.metadata.topic.num.partitions": 1} | more
+    kafka = brokers.create("kafka", **settings)
+    ledger = begin(kafka)
+    ledger.await_tiered()
+    # Kafka goes on behind removed records, without their segments.
+    records = Log(kafka, METADATA)
+    delete_before(records, records.offset(LOG_END))
+    kafka.stop()
+    kafka.start()
+    until("Kafka answers", lambda: verify(kafka.address, settings)[0] == 3, SECONDS_MAX)
+    done = run_tiered("rebuild", kafka.address, settings)
+    assert done.returncode == 0 and "brokers go on behind its lost records" in done.stdout, done
+    ledger.await_kafka()
+    ledger.check_records()
+    assert verify(kafka.address, settings, "--records") == (0, [])
+
+    succeed(kafka, brokers.create("corelane-2", **settings))
+    ledger.check()

@@ -71,7 +71,9 @@ def test_another_store_is_named_and_no_deletion_is_advised(tiered_broker, store,
 
 
 def test_a_store_that_only_kafka_has_written_to_is_the_cluster_s(tiered_broker, store):
-    log, _ = tiered_log(tiered_broker)
+    log = Log.create(tiered_broker, "t", partitions=8).at(5)
+    log.fill(3)
+    log.await_tiered()
     tiered_broker.stop()
     next(store.glob("corelane-cluster-*")).unlink()
     assert store_row(tiered_broker)["verdict"] == "fine"
@@ -79,6 +81,28 @@ def test_a_store_that_only_kafka_has_written_to_is_the_cluster_s(tiered_broker, 
     tiered_broker.start()
     await_refusal(log)
     until_equal(lambda: [it["kind"] for it in remote_findings(tiered_broker)], ["remote_segment_missing"])
+
+
+def test_an_old_copy_of_the_store_is_named_before_any_deletion(tiered_broker, store, tmp_path):
+    """The manual's steps for the way back."""
+    log, local_start = tiered_log(tiered_broker)
+    old = shutil.copytree(store, tmp_path / "old")
+    log.fill(2)
+    log.await_tiered()
+    tiered_broker.stop()
+    tiered_broker.settings["rsm.config.storage.root"] = old
+    tiered_broker.start()
+    end = log.fill(2)
+    log.await_tiered()
+    await_refusal(log, local_start)
+    [finding] = until("the segment is missing", lambda: remote_findings(tiered_broker))
+    assert "old copy" in finding["remedy"].partition("delete")[0], finding
+
+    tiered_broker.stop()
+    shutil.copytree(old, store, dirs_exist_ok=True)
+    tiered_broker.settings["rsm.config.storage.root"] = store
+    tiered_broker.start()
+    log.check(0, end)
 
 
 def test_an_empty_store_is_taken_once_the_topics_of_the_lost_one_are_deleted(tiered_broker, store):

@@ -225,8 +225,9 @@ fn add_partitions(nodes: &BTreeMap<NodeId, &Broker>, found: &mut Vec<Finding>) {
     let remedy = match having(nodes, &|it| it.foreign.as_ref()) {
         Some(_) => "First give all brokers the cluster's store. Then this lists the gaps:",
         None => {
-            "Run `corelane tiered rebuild`, or restore its objects. Only if neither helps, delete the records up \
-                 to its end. That deletes all earlier records too, so consume those first. This lists the gaps:"
+            "Make sure that the mount or the bucket is not an old copy of the store. Then run `corelane tiered \
+             rebuild`, or restore its objects. Only if neither helps, delete the records up to its end. That deletes \
+             all earlier records too, so consume those first. This lists the gaps:"
         }
     };
     add(

@@ -122,7 +122,7 @@ impl Report {
         if self.is_store_foreign {
             line("This is not the cluster's store. Check the mount, the bucket and the key prefix.")?;
         } else if self.count(&[Kind::Missing, Kind::WrongSize]) > 0 {
-            line("Check that the settings name the brokers' store and key prefix. If so, restore those objects.")?;
+            line("Check that the settings name the cluster's store, and no old copy. If so, restore those objects.")?;
         }
         let gaps = self.count(&[Kind::Gap]);
         if gaps > 0 {
