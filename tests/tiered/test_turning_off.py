@@ -5,11 +5,23 @@ import shutil
 import pytest
 
 from cluster.test_forming import corelane
+from harness.cluster import KINDS, CorelaneBroker
 from harness.drivers import Confluent
 from harness.session import Session
 from harness.waiting import until, until_equal
-from tiered.logs import BROKER_RESOURCE, LAST_COPIED, LOCAL_START, LOG_START, SEGMENT_BYTES, Log, alter
+from tiered.logs import (
+    BROKER_RESOURCE,
+    LAST_COPIED,
+    LOCAL_START,
+    LOG_START,
+    SEGMENT_BYTES,
+    TOPIC_RESOURCE,
+    Log,
+    alter,
+)
 from tiered.test_cluster import History, cluster, objects
+from tiered.test_topic_life import INVALID_CONFIG
+from tiered.test_wrong_store import remote_findings
 
 __all__ = ["cluster"]
 
@@ -99,10 +111,13 @@ def test_a_follower_that_leads_before_it_has_the_records_loses_none(cluster, sto
     until("the cause is logged", lambda: NO_ROOM in short.log_path.read_text())
     assert {f"t:0:1:{start}", f"t:0:3:{short_start}"} < set(local_starts(cluster))
     assert committed(history) == kept, "the store serves them meanwhile"
+    [finding] = remote_findings(short)
+    assert finding["kind"] == "remote_refetch_pending" and "on broker 3" in finding["cause"], finding
 
     assert alter(short, BROKER_RESOURCE, "3", {FLOOR: 0}).error == 0
     until_equal(lambda: objects(store), set())
     assert (first_base(cluster, 3), committed(history)) == (start, kept)
+    assert remote_findings(short) == []
 
 
 @pytest.mark.cluster
@@ -117,6 +132,19 @@ def test_a_follower_that_was_down_fetches_the_records_later(cluster, store):
     until_equal(lambda: first_base(cluster, 3), start)
     history.elect(3, 2, 1)
     assert committed(history) == kept
+
+
+@pytest.mark.cluster
+@pytest.mark.full_only
+def test_a_replica_of_an_earlier_release_keeps_tiering_on(cluster, format_5_program, monkeypatch):
+    monkeypatch.setitem(KINDS, "released", type("ReleasedBroker", (CorelaneBroker,), {"binary": format_5_program}))
+    history = History(cluster.start(), [1, 2, 3])
+    cluster.change_program(3, "released")
+    off = {name.replace("_", "."): value for name, value in OFF.items()}
+    refused = alter(history.log.broker, TOPIC_RESOURCE, "t", off)
+    assert refused.error == INVALID_CONFIG and refused.error_message.startswith("Broker 3 runs"), refused
+    cluster.change_program(3, "corelane")
+    history.log.alter(**OFF)
 
 
 @pytest.mark.cluster

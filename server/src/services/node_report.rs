@@ -111,7 +111,7 @@ pub(crate) async fn usage<S: ShardSys>(services: &Services<S>, connections: usiz
     let producers_max = total.limit(catalog.broker.broker_producers_max());
     Usage {
         blocked: Box::pin(blocked(services)).await,
-        remote: remote_report::collect(shard),
+        remote: Box::pin(remote_report::collect(shard)).await,
         groups_percent: coordination.groups.all().iter().map(|it| it.used_percent()).fold(0, u64::max),
         transactions_percent: coordination.transactions.all().iter().map(|it| it.used_percent()).fold(0, u64::max),
         producers_percent: percent(total.producers(), producers_max),

@@ -10,7 +10,7 @@ use crate::counters::remote::{Failing, Failures};
 use crate::shard::{Shard, ShardSys};
 
 /// `None` if tiered storage is off.
-pub(super) fn collect<S: ShardSys>(shard: &Shard<S>) -> Option<Remote> {
+pub(super) async fn collect<S: ShardSys>(shard: &Shard<S>) -> Option<Remote> {
     let counters = &shard.remote_tier.as_ref()?.counters;
     let catalog = shard.catalog();
     let now = shard.sys.now();
@@ -39,6 +39,13 @@ pub(super) fn collect<S: ShardSys>(shard: &Shard<S>) -> Option<Remote> {
         if state.diverged_segments > 0 {
             remote.diverged.add(&topic.name);
         }
+    }
+    for (key, log) in &shard.partitions.all() {
+        let is_short = log.machine.borrow().lacks_records();
+        if is_short && let Some(topic) = catalog.image.topic_by_id(key.topic) {
+            remote.short.add(&topic.name);
+        }
+        shard.sys.pace_small_step().await;
     }
     Some(remote)
 }

@@ -9,6 +9,7 @@ use std::io;
 use std::ops::Range;
 use std::rc::Rc;
 
+use corelane_control::controller::tiering::can_refetch;
 use corelane_core::base::{NodeId, Offset};
 use corelane_core::limits::{REFETCH_TURN_MS_MAX, REFETCHES_AT_ONCE_MAX};
 use corelane_core::metadata::Partition;
@@ -88,14 +89,11 @@ impl<S: ShardSys> Tiering<S> {
         self.shard.newest_catalog().topic_by_id(log.key.topic)?.image.partition(log.key.index).cloned()
     }
 
-    /// The replicas in sync, in the order of their turns. Kafka's brokers fetch nothing again.
+    /// The replicas in sync that can fetch records again, in the order of their turns.
     fn refetchers(&self, placement: &Partition) -> Vec<NodeId> {
         let catalog = self.shard.catalog();
-        let is_ours = |id: NodeId| {
-            let broker = catalog.image.broker(id);
-            broker.is_some_and(|broker| broker.features.iter().any(|feature| feature.name.starts_with("corelane.")))
-        };
-        placement.replicas.iter().copied().filter(|id| placement.isr.contains(id) && is_ours(*id)).collect()
+        let is_able = |id: NodeId| catalog.image.broker(id).is_some_and(|broker| can_refetch(broker));
+        placement.replicas.iter().copied().filter(|id| placement.isr.contains(id) && is_able(*id)).collect()
     }
 
     async fn offsets_of(

@@ -11,6 +11,8 @@ use corelane_core::remote::METADATA_TOPIC;
 
 /// A broker with this feature in its registration has tiered storage on. No level is ever finalized.
 pub(super) const FEATURE: &str = "corelane.tiered";
+/// From this version of it on, a replica fetches the records that it lacks when tiering ends.
+const REFETCH_VERSION: i16 = 2;
 /// The setting that turns tiered storage on for a broker.
 pub const BROKER_SETTING: &str = "remote.log.storage.system.enable";
 /// The same for a topic.
@@ -33,7 +35,7 @@ pub fn announced_feature(config: &BrokerConfig) -> Option<SupportedFeature> {
 }
 
 pub(super) fn feature() -> SupportedFeature {
-    SupportedFeature { name: FEATURE.into(), min_supported_version: 0, max_supported_version: 1 }
+    SupportedFeature { name: FEATURE.into(), min_supported_version: 0, max_supported_version: REFETCH_VERSION }
 }
 
 /// A broker without any feature of ours runs Kafka. Its registration does not tell, so it counts as able.
@@ -44,6 +46,13 @@ pub(super) fn can_tier(broker: &BrokerRegistration) -> bool {
 
 pub(super) fn lacks_tiering(image: &MetadataImage, id: NodeId) -> bool {
     image.broker(id).is_some_and(|broker| !can_tier(broker))
+}
+
+/// Whether a replica on this broker fetches its leader's earlier records when tiering ends. Any other begins its log
+/// with its own first segment, and the other replicas adopt that start once it leads.
+#[must_use]
+pub fn can_refetch(broker: &BrokerRegistration) -> bool {
+    broker.features.iter().any(|it| &*it.name == FEATURE && it.max_supported_version >= REFETCH_VERSION)
 }
 
 /// Whether a value of [`TOPIC_SETTING`] or [`BROKER_SETTING`] turns tiered storage on.
@@ -109,6 +118,9 @@ pub(super) fn check_change(
     if has_tiering(after) && !has_tiering(before) {
         check_setting(image, topic, TOPIC_SETTING, "true")?;
     }
+    if has_tiering(before) && !has_tiering(after) {
+        check_ending(image, topic)?;
+    }
     if topic != METADATA_TOPIC || !has_tiered_topic(image) {
         return Ok(());
     }
@@ -126,6 +138,22 @@ pub(super) fn check_change(
     };
     let message =
         format!("With this change, {METADATA_TOPIC} would lose the remote segments of tiered topics. Set {remedy}.");
+    Err(ApiError::new(ErrorCode::INVALID_CONFIG, message))
+}
+
+/// Checks that no replica would delete the others' records once the topic is no longer tiered.
+fn check_ending(image: &MetadataImage, topic: &str) -> Result<(), ApiError> {
+    let Some(found) = image.topic(topic) else { return Ok(()) };
+    let shared = found.partitions().filter(|(_, partition)| partition.replicas.len() > 1);
+    let mut replicas = shared.flat_map(|(_, partition)| partition.replicas.iter().copied());
+    let Some(id) = replicas.find(|id| image.broker(*id).is_some_and(|broker| !can_refetch(broker))) else {
+        return Ok(());
+    };
+    let message = format!(
+        "Broker {id} runs Kafka or an older Corelane, or has tiered storage off. Without {TOPIC_SETTING}, its replicas \
+         of {topic} could make the others delete records. Start this release there with {BROKER_SETTING}=true, or \
+         move those replicas. To stop only the uploads, set remote.log.copy.disable=true."
+    );
     Err(ApiError::new(ErrorCode::INVALID_CONFIG, message))
 }
 

@@ -75,6 +75,7 @@ kinds! {
     DiskLow "disk_low" Warning,
     RemoteCopyBehind "remote_copy_behind" Warning,
     RemoteHistoryDiverged "remote_history_diverged" Warning,
+    RemoteRefetchPending "remote_refetch_pending" Warning,
     LimitNear "limit_near" Warning,
     ManyProducers "many_producers" Warning,
     BrokerCordoned "broker_cordoned" Warning,

@@ -35,6 +35,8 @@ json_struct! {
         behind: Affected,
         /// An unclean election has left remote segments aside.
         diverged: Affected,
+        /// Tiering has ended, and the replica lacks the oldest records.
+        short: Affected,
     }
 }
 
@@ -80,6 +82,7 @@ impl Remote {
         self.missing.merge(&other.missing);
         self.behind.merge(&other.behind);
         self.diverged.merge(&other.diverged);
+        self.short.merge(&other.short);
         if self.missing_object.is_empty() {
             self.missing_object.clone_from(&other.missing_object);
         }
@@ -91,7 +94,7 @@ impl Remote {
 
     /// Removes the topics that a reader may not see. The texts of errors can name any topic.
     pub fn redact(&mut self, shows_topic: &dyn Fn(&str) -> bool, shows_errors: bool) {
-        for affected in [&mut self.missing, &mut self.behind, &mut self.diverged] {
+        for affected in [&mut self.missing, &mut self.behind, &mut self.diverged, &mut self.short] {
             affected.names.retain(|name| shows_topic(name));
         }
         if !shows_errors {
@@ -171,6 +174,34 @@ pub(super) fn add_findings(nodes: &BTreeMap<NodeId, &Broker>, found: &mut Vec<Fi
     }
     add_metadata(nodes, found);
     add_partitions(nodes, found);
+    add_short_replicas(nodes, found);
+}
+
+fn add_short_replicas(nodes: &BTreeMap<NodeId, &Broker>, found: &mut Vec<Finding>) {
+    let Some((ids, sum)) = affected(nodes, |it| &it.short) else { return };
+    let count = counted(usize::try_from(sum.partitions).unwrap_or(usize::MAX), "replica");
+    found.push(Finding::new(
+        Kind::RemoteRefetchPending,
+        &ids,
+        &format!("{count} without the oldest records of the log"),
+        &format!(
+            "After tiering is turned off, a replica fetches the records that it lacks from another. That has not ended \
+             on {}{}.",
+            named("broker", &ids),
+            sum.place("topic")
+        ),
+        "Keep the other replicas and the store until then. If it lasts, the broker's log has the cause, such as a disk \
+         without room or a missing ACL. This shows the first offset of each replica:",
+        "offsets TOPIC --time earliest-local --replicas",
+    ));
+}
+
+/// The brokers that have affected partitions, and the sum of those.
+fn affected(nodes: &BTreeMap<NodeId, &Broker>, select: fn(&Remote) -> &Affected) -> Option<(Vec<NodeId>, Affected)> {
+    let (ids, ()) = having(nodes, &|it| (select(it).partitions > 0).then_some(()))?;
+    let mut sum = Affected::default();
+    nodes.values().filter_map(|node| of(node)).for_each(|it| sum.merge(select(it)));
+    Some((ids, sum))
 }
 
 fn add_metadata(nodes: &BTreeMap<NodeId, &Broker>, found: &mut Vec<Finding>) {
@@ -213,9 +244,7 @@ fn add_metadata(nodes: &BTreeMap<NodeId, &Broker>, found: &mut Vec<Finding>) {
 
 fn add_partitions(nodes: &BTreeMap<NodeId, &Broker>, found: &mut Vec<Finding>) {
     let mut add = |kind, select: fn(&Remote) -> &Affected, state: &str, cause: &str, remedy: &str, arguments: &str| {
-        let Some((ids, ())) = having(nodes, &|it| (select(it).partitions > 0).then_some(())) else { return };
-        let mut sum = Affected::default();
-        nodes.values().filter_map(|node| of(node)).for_each(|it| sum.merge(select(it)));
+        let Some((ids, sum)) = affected(nodes, select) else { return };
         let count = counted(usize::try_from(sum.partitions).unwrap_or(usize::MAX), "partition");
         let cause = format!("{cause} That happens on {}{}.", named("broker", &ids), sum.place("topic"));
         found.push(Finding::new(kind, &ids, &format!("{count} {state}"), &cause, remedy, arguments));

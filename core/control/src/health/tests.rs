@@ -102,6 +102,7 @@ fn each_fault_gives_one_finding() {
         (|it| remote(it).add_missing("t", "gone"), "1 partition with a missing or corrupt remote segment"),
         (|it| remote(it).behind.add("t"), "overdue uploads"),
         (|it| remote(it).diverged.add("t"), "left aside"),
+        (|it| remote(it).short.add("t"), "1 replica without the oldest records"),
         (|it| own(it).operations.failed_restart = Some(FailedRestart::default()), "restart has failed"),
         (|it| it.hanging_transactions.push(HangingTransaction::default()), "1 open transaction"),
         (|it| first(it).state = BrokerState::Silent, "Broker 1 does not answer"),

@@ -2,7 +2,7 @@
 
 use corelane_core::base::{NodeId, Uuid};
 use corelane_core::config::queues;
-use corelane_core::metadata::{ConfigOverrides, ConfigResource, ConfigResourceKind, MetadataRecord};
+use corelane_core::metadata::{ConfigOverrides, ConfigResource, ConfigResourceKind, MetadataRecord, SupportedFeature};
 use corelane_core::protocol::messages::BrokerHeartbeatRequest;
 use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::remote::METADATA_TOPIC;
@@ -60,10 +60,29 @@ fn tiering_is_turned_on_only_if_every_corelane_broker_has_it() {
     let [off, on] = ["false", "true"].map(|value| ConfigOverrides::from([(TOPIC_SETTING.into(), value.into())]));
     let change = |before, after| tiering::check_change(&world.image, &world.config, "t", before, after);
     names_remedy_for_4(change(&off, &on), ErrorCode::INVALID_CONFIG);
-    assert_eq!([change(&on, &on), change(&on, &off)], [Ok(()), Ok(())]);
+    assert_eq!(change(&on, &on), Ok(()));
     world.set_tiering(4, true);
     assert_eq!(world.create("new", &[(TOPIC_SETTING, "true")]), Ok(()));
     assert!(world.create(METADATA_TOPIC, &[(TOPIC_SETTING, "true")]).is_err());
+}
+
+#[test]
+fn tiering_is_turned_off_only_if_every_replica_fetches_what_it_lacks() {
+    let [off, on] = ["false", "true"].map(|value| ConfigOverrides::from([(TOPIC_SETTING.into(), value.into())]));
+    let turn_off = |world: &World| tiering::check_change(&world.image, &world.config, "t", &on, &off);
+    let is_refused_for_3 = |world: &World| turn_off(world).is_err_and(|error| error.message.starts_with("Broker 3 "));
+    let mut world = World::serving(true);
+    world.set_tiering(1, true);
+    world.set_tiering(2, true);
+    assert!(is_refused_for_3(&world), "it runs Kafka");
+    world.set_tiering(3, false);
+    assert!(is_refused_for_3(&world), "it has tiered storage off");
+    let mut older = world.broker(3).clone();
+    older.features.push(SupportedFeature { max_supported_version: 1, ..tiering::feature() });
+    world.write(vec![older.into()]);
+    assert!(is_refused_for_3(&world), "it runs an older release");
+    world.set_tiering(3, true);
+    assert_eq!(turn_off(&world), Ok(()), "broker 4 has no replica");
 }
 
 #[test]
