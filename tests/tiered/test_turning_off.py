@@ -5,8 +5,9 @@ import shutil
 import pytest
 
 from cluster.test_forming import corelane
-from harness.cluster import KINDS, CorelaneBroker
+from harness.cluster import KINDS
 from harness.drivers import Confluent
+from harness.nodes import CorelaneBroker
 from harness.session import Session
 from harness.waiting import until, until_equal
 from tiered.logs import (
@@ -131,6 +132,25 @@ def test_a_follower_that_was_down_fetches_the_records_later(cluster, store):
     cluster.start_broker(3)
     until_equal(lambda: first_base(cluster, 3), start)
     history.elect(3, 2, 1)
+    assert committed(history) == kept
+
+
+@pytest.mark.cluster
+@pytest.mark.full_only
+def test_a_follower_that_has_missed_a_pause_of_tiering_takes_no_record_for_expired(cluster, store):
+    history = with_short_followers(cluster, 3)
+    short = cluster.brokers[3]
+    short.stop()
+    start, kept = turn_off(history)
+    until_equal(lambda: objects(store), set())
+    history.log.alter(remote_storage_enable="true", remote_log_copy_disable="true", local_retention_bytes=None)
+    cluster.start_broker(3)
+    cluster.await_isr("t", 1, 2, 3)
+    history.elect(3, 2, 1)
+    until("the leader has seen the gap", lambda: remote_findings(short) or history.log.offset(LOG_START) > start)
+    assert history.log.offset(LOG_START) == start
+    assert [it["kind"] for it in remote_findings(short)] == ["remote_segment_missing"]
+    history.elect(1, 2, 3)
     assert committed(history) == kept
 
 

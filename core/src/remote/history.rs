@@ -110,6 +110,12 @@ impl RemoteHistory {
         true
     }
 
+    /// Whether an upload has ever begun, even if its segment is deleted by now.
+    #[must_use]
+    pub fn has_had_segments(&self) -> bool {
+        self.span_max > 0
+    }
+
     /// A leader has deleted copies up to here.
     #[must_use]
     pub fn deleted_to(&self) -> Offset {

@@ -17,7 +17,7 @@ pub enum Tag {
     LogStart = 10_000,
     /// The store has confirmed the checksums of its objects, or they were read back.
     Confirmed = 10_001,
-    /// It is deleted because other copies have its records, and not because they have expired.
+    /// It is deleted because other copies or local segments have its records, and not because they have expired.
     Replaced = 10_002,
 }
 

@@ -11,6 +11,7 @@ use corelane_core::remote::expiry::Expiry;
 use corelane_core::remote::history::RemoteHistory;
 use corelane_core::remote::segment::{RemoteSegment, SegmentState};
 use corelane_core::remote::store::{StoreCall, StoreError};
+use corelane_core::remote::tags::Tag;
 
 use super::{StepError, TieredPartition, Tiering, record};
 use crate::shard::ShardSys;
@@ -133,8 +134,14 @@ impl<S: ShardSys> Tiering<S> {
         if !is_due() {
             return Ok(None);
         }
-        let updates = |segments: &mut dyn Iterator<Item = &Arc<RemoteSegment>>, state| {
-            Vec::from_iter(segments.map(|segment| segment.update(state, log.node, self.shard.sys.wall())))
+        let update = |segment: &RemoteSegment, state: SegmentState| {
+            // If tiering is turned on again, a leader that lacks these records must not take them for expired.
+            let is_kept = !log.is_tiered() && segment.end > log.machine.borrow().log_start();
+            let marked = is_kept.then(|| segment.marked(Tag::Replaced));
+            marked.as_ref().unwrap_or(segment).update(state, log.node, self.shard.sys.wall())
+        };
+        let updates = |segments: &mut dyn Iterator<Item = &Arc<RemoteSegment>>, state: SegmentState| {
+            Vec::from_iter(segments.map(|segment| update(segment.as_ref(), state)))
         };
         let mut unmarked = segments.iter().filter(|segment| segment.state != SegmentState::DeletionStarted);
         let starts = updates(&mut unmarked, SegmentState::DeletionStarted);

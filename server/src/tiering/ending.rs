@@ -204,7 +204,7 @@ impl<S: ShardSys> Tiering<S> {
             return false;
         }
         let history = log.load_remote_history(Freshness::Current).await;
-        !history.is_ok_and(|history| history.is_empty() && history.deleted_to() <= Offset(0))
+        history.ok().is_none_or(|history| history.has_had_segments())
     }
 
     async fn copy_from(

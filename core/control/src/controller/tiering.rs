@@ -52,7 +52,7 @@ pub(super) fn lacks_tiering(image: &MetadataImage, id: NodeId) -> bool {
 /// with its own first segment, and the other replicas adopt that start once it leads.
 #[must_use]
 pub fn can_refetch(broker: &BrokerRegistration) -> bool {
-    broker.features.iter().any(|it| &*it.name == FEATURE && it.max_supported_version >= REFETCH_VERSION)
+    broker.features.iter().any(|it| it.name == FEATURE && it.max_supported_version >= REFETCH_VERSION)
 }
 
 /// Whether a value of [`TOPIC_SETTING`] or [`BROKER_SETTING`] turns tiered storage on.
