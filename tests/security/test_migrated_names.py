@@ -69,17 +69,34 @@ def test_a_listener_has_rules_of_its_own(brokers, broker_kind, kdc, context_of):
     assert user_of(node, context_of(kdc.kinit(ALICE), flags=INTEGRITY)) == "ALICE"
 
 
+SUPER_USER = "super.users=User:j{}rgen"
+PLAIN = "listener.name.other.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required"
+
+
 @pytest.mark.parametrize(
-    ("letter", "encoding", "is_refused"), [("ü", "utf-8", True), ("ü", "latin-1", False), (r"\u00fc", "utf-8", False)]
+    ("line", "encoding", "is_refused"),
+    [
+        ("ssl.principal.mapping.rules=RULE:CN=Jürgen/admin/", "utf-8", True),
+        (SUPER_USER.format("ü"), "utf-8", True),
+        (SUPER_USER.format("ü"), "utf-8-sig", True),
+        (SUPER_USER.format("ü"), "latin-1", False),
+        (SUPER_USER.format("ü"), "utf-16", False),
+        (SUPER_USER.format(r"\u00fc"), "utf-8", False),
+        (SUPER_USER.format("ü") + "\n" + SUPER_USER.format("ue"), "utf-8", False),
+        (f'{PLAIN} user_jürgen="secret";', "utf-8", True),
+        (f'{PLAIN} username="jürgen" password="secret";', "utf-8", True),
+        (f'{PLAIN} user_alice="süß";', "utf-8", False),
+    ],
+    ids=["rule", "super-user", "marked", "latin-1", "utf-16", "escaped", "replaced", "user", "login", "password"],
 )
-def test_a_rule_must_be_in_the_encoding_that_kafka_reads(tmp_path, letter, encoding, is_refused):
+def test_a_name_must_be_in_the_encoding_that_kafka_reads(tmp_path, line, encoding, is_refused):
     settings = tmp_path / "settings"
-    rule = f"ssl.principal.mapping.rules=RULE:CN=J{letter}rgen/admin/"
-    settings.write_text(f"# ä\nlog.dirs={tmp_path}/data\n{rule}\n", encoding=encoding)
-    line = [Corelane.binary, "check", "--config", settings]
-    done = subprocess.run(line, capture_output=True, text=True, timeout=SECONDS_MAX, check=False)
+    settings.write_text(f"# ä\nlog.dirs={tmp_path}/data\n{line}\n", encoding=encoding)
+    command = [Corelane.binary, "check", "--config", settings]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS_MAX, check=False)
+    said = done.stdout + done.stderr
     # Only valid settings get as far as the checks of the machine.
-    assert ("as ISO-8859-1" if is_refused else "open files") in done.stdout + done.stderr, done
+    assert (r"such as \u00fc for ü" if is_refused else "open files") in said and "secret" not in said, done
 
 
 def test_each_key_of_the_principal_counts_whatever_its_version(brokers, broker_kind, kdc, context_of, tmp_path):

@@ -11,7 +11,7 @@ use corelane_core::text_file::decode_text;
 use super::arguments::plain_value;
 use super::failure::Failure;
 use super::java_options::JavaOptions;
-use super::{config_providers, data_directory, jaas_file, metadata_directory, store_directory};
+use super::{config_providers, data_directory, jaas_file, metadata_directory, store_directory, user_names};
 
 /// Where the settings of a broker are given.
 #[derive(Args, Debug)]
@@ -63,7 +63,7 @@ impl BrokerSettings {
 
     /// The settings of the `--config` file, if one is given.
     pub fn file(&self) -> Result<Option<Vec<Setting>>, Failure> {
-        self.config.as_deref().map(read_file).transpose()
+        self.config.as_deref().map(read_server_properties).transpose()
     }
 
     pub fn overrides(&self) -> Result<Vec<Setting>, Failure> {
@@ -120,33 +120,16 @@ pub fn configure_with(
 }
 
 pub fn read_file(path: &Path) -> Result<Vec<Setting>, Failure> {
+    parse_properties(&path.display().to_string(), &read_small_text(path)?).map_err(|errors| refused(&errors))
+}
+
+/// Like [`read_file`], for an operator's file, which may come from a Kafka broker.
+pub fn read_server_properties(path: &Path) -> Result<Vec<Setting>, Failure> {
     let name = path.display().to_string();
     let bytes = read_small_file(path)?;
     let settings = parse_properties(&name, &decode_text(&bytes)).map_err(|errors| refused(&errors))?;
-    check_encoding_of_rules(&name, &bytes, &settings).map_err(|error| refused(&[error]))?;
-    Ok(settings)
-}
-
-/// Kafka reads every file as ISO-8859-1. A rule with other letters there would give its users other names here.
-fn check_encoding_of_rules(file: &str, bytes: &[u8], settings: &[Setting]) -> Result<(), ConfigError> {
-    const RULES: [&str; 2] = ["sasl.kerberos.principal.to.local.rules", "ssl.principal.mapping.rules"];
-    let is_rule = |setting: &&Setting| RULES.iter().any(|name| setting.name.ends_with(name));
-    for rule in settings.iter().filter(is_rule).filter(|rule| !rule.value.is_ascii()) {
-        let as_kafka = parse_properties(file, &bytes.iter().copied().map(char::from).collect::<String>());
-        if as_kafka
-            .unwrap_or_default()
-            .iter()
-            .any(|it| it.name == rule.name && it.location == rule.location && it.value != rule.value)
-        {
-            let message = format!(
-                "{}: Kafka reads this file as ISO-8859-1, and so has other letters in the rule; write each one beyond \
-                 ASCII like \\u00fc to apply it, or remove the rule",
-                rule.name
-            );
-            return Err(ConfigError { location: rule.location.clone(), message });
-        }
-    }
-    Ok(())
+    let errors = user_names::misread(&name, &bytes, &settings);
+    if errors.is_empty() { Ok(settings) } else { Err(refused(&errors)) }
 }
 
 /// The text of a file with settings or secrets, in any encoding that an editor saves.

@@ -26,4 +26,5 @@ pub mod random;
 pub(crate) mod registry_properties;
 mod store_directory;
 pub(crate) mod time;
+mod user_names;
 pub mod value_error;

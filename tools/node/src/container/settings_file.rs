@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use corelane_core::config::{Notice, Setting, list_elements};
-use corelane_tools::support::broker_settings::{read_file, read_small_text};
+use corelane_tools::support::broker_settings::{read_server_properties, read_small_text};
 use corelane_tools::support::failure::Failure;
 
 use super::secrets::notice;
@@ -56,7 +56,7 @@ impl SettingsFile {
         match self.others.first().filter(|_| self.may_be_sample) {
             Some(other) => Err(Failure::new(format!("{} and {} differ", self.path.display(), other.display()))
                 .remedy(format!("Mount only one settings file, or mount the right one at {}.", MOUNT_POINTS[0]))),
-            None => read_file(&self.path),
+            None => read_server_properties(&self.path),
         }
     }
 
