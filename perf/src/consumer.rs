@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use corelane_blocking_client::driver::{Cluster, Traffic};
 use corelane_blocking_client::reader::{GroupReader, ReadError};
-use corelane_client::{ConsumerOptions, FetchMetrics, FetchedBatch, MemberOptions, RequestError, StartOffset};
+use corelane_client::{
+    ConsumerOptions, FetchMetrics, FetchedBatch, MemberError, MemberOptions, RequestError, StartOffset,
+};
 
 use crate::payload::Text;
 use crate::report::{Report, Window, pace};
@@ -46,6 +48,14 @@ pub struct ConsumerLoad {
     pub interval: Duration,
     /// If set, each value must be one that a producer load generates from this seed.
     pub check: Option<u64>,
+    /// A cluster that cannot be reached is no error. It only counts against `patience_ms`.
+    pub outlasts_outages: bool,
+}
+
+impl ConsumerLoad {
+    fn outlasts(&self, error: &RequestError) -> bool {
+        self.outlasts_outages && error.is_retriable()
+    }
 }
 
 /// Why a load did not begin, or ended early.
@@ -208,17 +218,28 @@ fn consume(shared: &Shared<'_>, slot: &Slot<'_>) -> Result<(Instant, Traffic, Fe
     let mut driver = load.cluster.driver();
     let begun = driver.now();
     let mut reader = GroupReader::new(load.member.clone(), load.options, load.start, begun);
+    let mut metrics = FetchMetrics::default();
     let mut last_record = begun;
     while !slot.is_over() && !shared.is_time_up() {
         reader.step(&mut driver);
-        while shared.rest().is_none()
-            && let Some(batch) = reader.poll_batch()?
-        {
+        while shared.rest().is_none() {
+            let batch = match reader.poll_batch() {
+                Ok(Some(batch)) => batch,
+                Ok(None) => break,
+                // A member ends when it cannot find its coordinator, so a new one takes its place.
+                Err(ReadError::Member(MemberError::Request(error))) if load.outlasts(&error) => {
+                    metrics.add(&reader.metrics());
+                    reader = GroupReader::new(load.member.clone(), load.options, load.start, driver.now());
+                    thread::sleep(Duration::from_millis(CHECK_INTERVAL_MS));
+                    break;
+                }
+                Err(error) => return Err(error.into()),
+            };
             last_record = driver.now();
             take(shared, slot, &mut reader, &batch)?;
         }
         shared.rebalance_ns.fetch_max(reader.rebalancing_ns(), Ordering::Relaxed);
-        if let Some(error) = driver.client.metadata_failure() {
+        if let Some(error) = driver.client.metadata_failure().filter(|error| !load.outlasts(error)) {
             return Err(ConsumerLoadError::Cluster(error.clone()));
         }
         if let Some(rest) = shared.rest() {
@@ -237,8 +258,13 @@ fn consume(shared: &Shared<'_>, slot: &Slot<'_>) -> Result<(Instant, Traffic, Fe
     let idle_ns = if load.duration.is_some() { driver.now().since_ns(last_record) } else { 0 };
     let read_until = Instant::now() - Duration::from_nanos(idle_ns);
     let deadline = driver.now().plus_ms(LEAVE_MS);
-    reader.leave(&mut driver, deadline)?;
-    Ok((read_until, driver.traffic(), reader.metrics()))
+    match reader.leave(&mut driver, deadline) {
+        Err(ReadError::Member(MemberError::Request(error))) if load.outlasts(&error) => {}
+        Err(ReadError::LeaveTimedOut) if load.outlasts_outages => {}
+        other => other?,
+    }
+    metrics.add(&reader.metrics());
+    Ok((read_until, driver.traffic(), metrics))
 }
 
 /// Counts the records of a batch, up to the number that remain to be read.

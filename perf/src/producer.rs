@@ -93,6 +93,18 @@ pub enum LoadError {
     Placement(#[from] PlacementError),
 }
 
+impl LoadError {
+    /// Whether the cluster or the topic may still appear.
+    #[must_use]
+    pub fn is_retriable(&self) -> bool {
+        match self {
+            Self::Cluster(error) => error.is_retriable(),
+            Self::Topic(_, code) => code.is_retriable(),
+            _ => false,
+        }
+    }
+}
+
 /// The result of a producer load.
 #[derive(Clone, Debug)]
 pub struct Produced {
@@ -103,6 +115,19 @@ pub struct Produced {
     pub traffic: Traffic,
     pub metrics: ProducerMetrics,
     pub failed: Failed,
+}
+
+impl Produced {
+    fn of(course: Course, failed: Failed) -> Self {
+        Self { course, steady: Report::new(), traffic: Traffic::default(), metrics: ProducerMetrics::default(), failed }
+    }
+
+    /// The result of a load that could send none of its records.
+    #[must_use]
+    pub fn nothing(load: &ProducerLoad, error: LoadError) -> Self {
+        let course = Course { total: Report::new(), windows: Vec::new() };
+        Self::of(course, Failed { records: load.records, error: Some(error) })
+    }
 }
 
 /// The records that were refused or not acknowledged. No report includes them.
@@ -142,13 +167,7 @@ pub fn run(load: &ProducerLoad, interim: impl FnMut(&Report)) -> Result<Produced
     let sampler = Sampler::new(load.interval, interim);
     let threads = load.threads.min(usize::try_from(load.producers).unwrap_or(usize::MAX));
     let (course, shares) = workers::run(&load.placement, threads, sampler, |slot| produce(load, &text, slot, threads))?;
-    let mut all = Produced {
-        course,
-        steady: Report::new(),
-        traffic: Traffic::default(),
-        metrics: ProducerMetrics::default(),
-        failed: Failed::default(),
-    };
+    let mut all = Produced::of(course, Failed::default());
     for share in shares.into_iter().flatten() {
         all.steady.merge(&share.steady);
         all.traffic.add(&share.traffic);
@@ -250,11 +269,8 @@ impl<'a> Share<'a> {
     fn new(load: &'a ProducerLoad, text: &Arc<Text>, index: u64, epoch: Instant) -> Result<Self, LoadError> {
         let mut driver = load.cluster.driver_since(epoch);
         for topic in &load.topics {
-            match wait_for_topic(&mut driver, topic) {
-                // Each record of the topic fails with this code.
-                Err(LoadError::Topic(_, code)) if load.skips_failed && !code.is_retriable() => {}
-                other => other?,
-            }
+            let may_appear = |error: &LoadError| matches!(error, LoadError::Topic(_, code) if code.is_retriable());
+            wait_for_topic(&mut driver, topic, TOPIC_APPEARS_MS, may_appear)?;
         }
         let mut producer = producer_of(load, index);
         wait_until_initialized(&mut driver, &mut producer)?;
@@ -461,21 +477,30 @@ fn due_at(start: Monotonic, sent: u64, rate: f64) -> Monotonic {
     Monotonic(start.0.saturating_add(u64::try_from(pace(sent, rate).as_nanos()).unwrap_or(u64::MAX)))
 }
 
-fn wait_for_topic(driver: &mut Driver, topic: &str) -> Result<(), LoadError> {
+/// Waits for the metadata of a topic. Within `wait_ms`, it goes on after each error for which `may_pass` holds.
+///
+/// # Errors
+/// The cluster cannot be reached, or the topic is missing or forbidden.
+pub fn wait_for_topic(
+    driver: &mut Driver,
+    topic: &str,
+    wait_ms: u64,
+    mut may_pass: impl FnMut(&LoadError) -> bool,
+) -> Result<(), LoadError> {
     driver.client.want_topic(topic);
-    let deadline = driver.now().plus_ms(TOPIC_APPEARS_MS);
+    let deadline = driver.now().plus_ms(wait_ms);
     loop {
-        driver.poll_io(Some(deadline));
+        let until = (driver.now() < deadline).then_some(deadline);
+        driver.poll_io(until);
         while driver.poll_answer().is_some() {}
-        if let Some(error) = driver.client.metadata_failure() {
-            return Err(LoadError::Cluster(error.clone()));
-        }
-        match driver.client.cluster().topic(topic) {
-            Some(Ok(_)) => return Ok(()),
-            Some(Err(code)) if !code.is_retriable() || driver.now() >= deadline => {
-                return Err(LoadError::Topic(topic.to_owned(), *code));
-            }
-            _ => {}
+        let error = match (driver.client.metadata_failure(), driver.client.cluster().topic(topic)) {
+            (Some(error), _) => LoadError::Cluster(error.clone()),
+            (None, Some(Ok(_))) => return Ok(()),
+            (None, Some(Err(code))) => LoadError::Topic(topic.to_owned(), *code),
+            (None, None) => continue,
+        };
+        if driver.now() >= deadline || !may_pass(&error) {
+            return Err(error);
         }
     }
 }

@@ -4,6 +4,7 @@ Each scenario runs with Kafka's tool and with ours. Figures differ between runs,
 """
 
 import re
+import socket
 
 import pytest
 
@@ -124,7 +125,21 @@ def end_to_end_lines(t):
     t(END_TO_END, f"--topic {t.name} --num-records 5 --producer-acks 0 --record-size 10", status=1)
 
 
-@pytest.mark.parametrize("scenario", [producer_lines, payload_files, consumer_lines, end_to_end_lines])
+def absent_broker_or_topic(t):
+    sent = f"--topic {t.name} --num-records 2 --throughput -1 --record-size 1 --command-property max.block.ms=200"
+    assert t(PRODUCER, sent).startswith("0 records sent")
+    # A port that is bound without a listener refuses connections.
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        down = f"--bootstrap-server 127.0.0.1:{closed.getsockname()[1]}"
+        assert t(PRODUCER, f"{down} {sent}", named=False).startswith("0 records sent")
+        for topics in ("--topic any", "--include any.*"):
+            assert "WARNING" in t(CONSUMER, f"{down} {topics} --num-records 1 --timeout 300", named=False)
+
+
+@pytest.mark.parametrize(
+    "scenario", [producer_lines, payload_files, consumer_lines, end_to_end_lines, absent_broker_or_topic]
+)
 def test_lines_and_statuses_are_those_of_kafkas_tool(scenario, broker, toolbox, tmp_path):
     theirs = Player(toolbox, broker, f"theirs-{scenario.__name__}")
     ours = Player(Ours(tmp_path), broker, f"ours-{scenario.__name__}")
@@ -160,6 +175,24 @@ def test_metrics_have_kafkas_names_and_measure_the_same(broker, toolbox, tmp_pat
         assert float(ours[name]) > 0, name
 
 
+def test_names_of_topics_match_as_in_java(broker, toolbox, tmp_path):
+    for name in ("java.a", "java-a", "java_b"):
+        written(broker, name, count=1)
+    listing = ("kafka-topics", "--bootstrap-server", broker.address, "--list", "--topic")
+    for program in (toolbox, Ours(tmp_path)):
+        for pattern, names in [
+            (r"\Qjava.a\E", ["java.a"]),
+            (r"java[\d-.]\p{Lower}", ["java-a", "java.a"]),
+            ("java-a, java_b", ["java-a", "java_b"]),
+        ]:
+            assert program.run(*listing, pattern)[1].split() == names, (program, pattern)
+        out = Player(program, broker, "java")(CONSUMER, r"--include \Qjava\E[\w-.]\p{Lower} --num-records 3")
+        assert ", 3, " in out, out
+    # Java reads this as a few letters, and other engines as all of them.
+    status, _, err = Ours(tmp_path).run(*listing, "[[:alpha:]]+")
+    assert status == 1 and "Java reads it as single characters" in err, err
+
+
 def test_old_options_without_effect_get_a_notice(broker, tmp_path):
     written(broker, "old", count=10)
     line = f"--broker-list {broker.address} --topic old --messages 10 --threads 1 --num-fetch-threads 2"
@@ -175,6 +208,8 @@ def test_our_own_command_keeps_its_lines_and_failures(broker):
     assert re.match(r"10 records sent, .* \d+\.\d\d ms 99th, ", out), out
     assert len(metrics(out)) == 8
     assert "MESSAGE_TOO_LARGE" in corelane(broker, "perf", "producer", *load, "--record-size", 20_000, status=1)
+    missing = ("--topic", "own-missing", "--num-records", 1)
+    assert "UNKNOWN_TOPIC_OR_PARTITION" in corelane(broker, "perf", "consumer", *missing, status=1)
     more = ("--topic", "own", "--num-records", 11, "--timeout", 200)
     assert "records did not come" in corelane(broker, "perf", "consumer", *more, status=1)
     out = corelane(broker, "perf", "end-to-end", *load, "--record-size", 8)

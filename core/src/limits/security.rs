@@ -47,8 +47,8 @@ pub const JAVA_PATTERN_NESTING_MAX: usize = 48;
 /// Matches that one rule replaces in a name. Each search may read the whole name.
 pub const JAVA_REPLACEMENTS_MAX: usize = 1_024;
 
-/// Compiled size of the pattern that splits a payload file.
-pub const PAYLOAD_DELIMITER_BYTES_MAX: usize = 10 * 1024 * 1024;
+/// Compiled size of a pattern on a command line: for names of topics, or to split a payload file.
+pub const ARGUMENT_PATTERN_BYTES_MAX: usize = 10 * 1024 * 1024;
 
 /// Clients whose rights a shard remembers.
 pub const KNOWN_CLIENTS_MAX: usize = 4 * 1024;

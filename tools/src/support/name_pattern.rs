@@ -4,45 +4,45 @@ use std::collections::BTreeSet;
 
 use corelane_blocking_client::driver::Driver;
 use corelane_core::compact::CompactCollect;
-use regex::Regex;
+use corelane_core::limits::ARGUMENT_PATTERN_BYTES_MAX;
+use corelane_core::pattern::java::JavaPattern;
 
 use super::admin::Admin;
 use super::failure::Failure;
 
-/// A regular expression for the whole name of a topic.
-pub(crate) struct NamePattern(Regex);
+/// One of Java's patterns, for the whole name of a topic.
+pub(crate) struct NamePattern(JavaPattern);
 
 impl NamePattern {
     /// Parses an expression unchanged, like `--include` of Kafka's consumers.
     pub(crate) fn of_expression(expression: &str) -> Result<Self, Failure> {
-        let regex = Regex::new(&format!("^(?:{expression})$"));
-        regex
-            .map(Self)
-            .map_err(|_| Failure::new(format!("`{expression}` is no regular expression for names of topics")))
+        let refuse = |why| Failure::new(format!("`{expression}` is no regular expression for names of topics: {why}"));
+        JavaPattern::of_setting(expression, ARGUMENT_PATTERN_BYTES_MAX).map(Self).map_err(refuse)
     }
 
-    /// Parses comma-separated alternatives, like `--topic` of Kafka's admin tools. Surrounding quotes are ignored.
+    /// Parses comma-separated alternatives, like `--topic` of Kafka's admin tools. Spaces and surrounding quotes are
+    /// ignored.
     pub(crate) fn of_list(text: &str) -> Result<Self, Failure> {
-        let alternatives = text.trim().replace(',', "|");
-        Self::of_expression(alternatives.trim_matches(['"', '\'', ' ']))
+        let alternatives = text.trim().replace(',', "|").replace(' ', "");
+        Self::of_expression(alternatives.trim_matches(['"', '\'']))
     }
 
+    /// Java's answer is known for every legal name of a topic.
     pub(crate) fn matches(&self, name: &str) -> bool {
-        self.0.is_match(name)
+        self.0.matches(name) == Ok(true)
+    }
+
+    /// The existing topics that match, except internal ones.
+    pub(crate) fn topics(&self, driver: Driver) -> Result<BTreeSet<String>, Failure> {
+        let all = Admin::new(driver).topics(None)?;
+        let names = all.into_iter().filter(|topic| !topic.is_internal).filter_map(|topic| topic.name);
+        Ok(names.map(|name| name.to_string()).filter(|name| self.matches(name)).collect_set())
     }
 }
 
-/// The existing topics that match `--include`, except internal ones.
-pub(crate) fn matching_topics(include: &str, driver: Driver) -> Result<BTreeSet<String>, Failure> {
-    let pattern = NamePattern::of_expression(include)?;
-    let all = Admin::new(driver).topics(None)?;
-    let names = all.into_iter().filter(|topic| !topic.is_internal).filter_map(|topic| topic.name);
-    Ok(names.map(|name| name.to_string()).filter(|name| pattern.matches(name)).collect_set())
-}
-
-/// Like [`matching_topics`], but fails if none matches.
+/// The topics of `--include`. Fails if there are none.
 pub(crate) fn included_topics(include: &str, driver: Driver) -> Result<BTreeSet<String>, Failure> {
-    let topics = matching_topics(include, driver)?;
+    let topics = NamePattern::of_expression(include)?.topics(driver)?;
     match topics.is_empty() {
         true => Err(Failure::new(format!("--include {include}: no topic has such a name"))),
         false => Ok(topics),
@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn patterns_are_for_the_whole_name() {
-        let list = NamePattern::of_list("'a.,b'").unwrap();
+        let list = NamePattern::of_list("'a., b'").unwrap();
         assert!(list.matches("ax") && list.matches("b") && !list.matches("axx") && !list.matches("bb"));
         let expression = NamePattern::of_expression("a{1,2}|b").unwrap();
         assert!(expression.matches("aa") && expression.matches("b") && !expression.matches("aaa"));

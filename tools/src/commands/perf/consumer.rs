@@ -26,7 +26,8 @@ use crate::cluster::topics::wait_for_topic;
 use crate::support::arguments::ClusterArguments;
 use crate::support::client_properties::PropertyArguments;
 use crate::support::failure::Failure;
-use crate::support::name_pattern::{included_topics, matching_topics};
+use crate::support::name_pattern::{NamePattern, included_topics};
+use crate::support::output::note;
 
 /// The default of kafka-consumer-perf-test.
 const RECEIVE_BUFFER_BYTES: usize = 2_097_152;
@@ -121,8 +122,10 @@ impl ConsumerArguments {
         let group = &load.member.group;
         for topic in &load.member.topics {
             match wait_for_topic(&mut load.cluster.driver(), topic) {
-                // Scripts start Kafka's tool before the producer that creates the topic.
-                Err(failure) if dialect.is_kafka() && failure.code().is_some_and(|code| code.is_retriable()) => {}
+                // Scripts start Kafka's tool before the broker, or before the producer that creates the topic.
+                Err(failure) if dialect.is_kafka() && failure.code().is_none_or(|code| code.is_retriable()) => {
+                    note(format!("WARN {failure}"));
+                }
                 other => drop(other?),
             }
         }
@@ -220,6 +223,7 @@ impl ConsumerArguments {
         }
         let mut cluster = properties.cluster(&self.cluster, creates_topics)?;
         dialect.name_client(&mut cluster, "perf-consumer-client");
+        dialect.check_servers(&cluster)?;
         let SocketBuffers { receive_bytes, .. } = &mut cluster.buffers;
         *receive_bytes = self.socket_buffer_size.or(*receive_bytes).or(Some(RECEIVE_BUFFER_BYTES));
         let mut start = StartOffset::Earliest;
@@ -249,12 +253,17 @@ impl ConsumerArguments {
             patience_ms: self.timeout,
             interval: Duration::from_millis(self.reporting_interval),
             check: self.check_values,
+            outlasts_outages: dialect.is_kafka(),
         })
     }
 
     fn topics(&self, cluster: &Cluster, dialect: Dialect<'_>) -> Result<BTreeSet<String>, Failure> {
         match &self.include {
-            Some(include) if dialect.is_kafka() => matching_topics(include, cluster.driver()),
+            // The load meets the cause of a failure again, and decides how to end.
+            Some(include) if dialect.is_kafka() => {
+                let topics = NamePattern::of_expression(include)?.topics(cluster.driver());
+                Ok(topics.inspect_err(|failure| note(format!("WARN {failure}"))).unwrap_or_default())
+            }
             Some(include) => included_topics(include, cluster.driver()),
             None => Ok(self.topic.iter().cloned().collect_set()),
         }

@@ -1,6 +1,8 @@
 //! A load runs as `corelane perf`, or under the name of Kafka's tool. Scripts parse that tool's lines and test its exit
 //! status, so both follow it there.
 
+use std::net::ToSocketAddrs;
+
 use corelane_blocking_client::driver::Cluster;
 
 use crate::support::arguments::DEFAULT_CLIENT_ID;
@@ -29,6 +31,15 @@ impl Dialect<'_> {
             Self::Corelane => Ok(()),
             Self::Kafka(lines) => lines.iter().try_for_each(data_line),
         }
+    }
+
+    /// Kafka's clients wait for a broker that is down, but fail at once if no bootstrap server has an address.
+    pub(super) fn check_servers(self, cluster: &Cluster) -> Result<(), Failure> {
+        let servers = &cluster.client.bootstrap;
+        if !self.is_kafka() || servers.iter().any(|it| (it.host.as_str(), it.port).to_socket_addrs().is_ok()) {
+            return Ok(());
+        }
+        Err(Failure::new("no host name of the bootstrap servers can be resolved").remedy("Check their spelling."))
     }
 
     /// Quotas and the names of metrics depend on the tool's default client id.

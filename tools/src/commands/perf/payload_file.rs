@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use corelane_core::limits::PAYLOAD_DELIMITER_BYTES_MAX;
+use corelane_core::limits::ARGUMENT_PATTERN_BYTES_MAX;
 use corelane_core::pattern::java::Scanner;
 use corelane_core::text_file::decode_text;
 
@@ -12,7 +12,7 @@ use crate::support::failure::Failure;
 pub(super) fn read_values(path: &Path, delimiter: &str, dialect: Dialect<'_>) -> Result<Vec<Vec<u8>>, Failure> {
     let name = path.display().to_string();
     let wrong = |why: String| Failure::new(format!("--payload-delimiter {delimiter}: {why}"));
-    let scanner = Scanner::new(delimiter, PAYLOAD_DELIMITER_BYTES_MAX)
+    let scanner = Scanner::new(delimiter, ARGUMENT_PATTERN_BYTES_MAX)
         .map_err(|why| wrong(format!("it is no regular expression that works here: {why}")))?;
     // Java leaves `.` and `..` in the path, as `join` does.
     let directory = std::env::current_dir().unwrap_or_default();

@@ -25,6 +25,8 @@ use crate::support::output::note;
 
 /// The default of Kafka's tool.
 const TRANSACTION_DURATION_MS: u64 = 3_000;
+/// The default of `max.block.ms`.
+const BLOCK_MS: u64 = 60_000;
 
 /// Arguments of `corelane perf producer`.
 #[derive(Args, Debug)]
@@ -80,7 +82,15 @@ pub(crate) struct ProducerArguments {
 impl ProducerArguments {
     pub(crate) fn run(&self, dialect: Dialect<'_>) -> Result<(), Failure> {
         let dialect = if self.json { Dialect::Corelane } else { dialect };
-        let load = self.load(dialect)?;
+        let mut properties = self.properties.read(&self.cluster)?;
+        let load = self.load(&mut properties, dialect)?;
+        let blocks = load.skips_failed && load.duration.is_none();
+        let mut block_ms = BLOCK_MS;
+        if blocks {
+            properties.number("max.block.ms", 0, &mut block_ms)?;
+        }
+        properties.finish()?;
+        dialect.check_servers(&load.cluster)?;
         dialect.print_deprecations()?;
         if self.warmup_records > 0 {
             dialect.kafka_line(format!(
@@ -88,13 +98,17 @@ impl ProducerArguments {
                 self.warmup_records
             ))?;
         }
+        let unavailable = if blocks { await_topics(&load, block_ms).err() } else { None };
         let began = wall_clock();
         let mut acknowledged = 0;
-        let produced = producer::run(&load, |window| {
-            // A closed output must not stop the load, so write errors are ignored.
-            let _ = self.print_progress(acknowledged, window, dialect);
-            acknowledged += window.records;
-        });
+        let produced = match unavailable {
+            Some(error) => Ok(Produced::nothing(&load, error)),
+            None => producer::run(&load, |window| {
+                // A closed output must not stop the load, so write errors are ignored.
+                let _ = self.print_progress(acknowledged, window, dialect);
+                acknowledged += window.records;
+            }),
+        };
         let Produced { course, steady, traffic, metrics, failed } = produced.map_err(|error| match error {
             LoadError::Cluster(error) => error.into(),
             LoadError::Topic(topic, code) => Failure::of_topic(&topic, code, ""),
@@ -157,13 +171,12 @@ impl ProducerArguments {
         Ok(())
     }
 
-    fn load(&self, dialect: Dialect<'_>) -> Result<ProducerLoad, Failure> {
+    fn load(&self, properties: &mut Properties, dialect: Dialect<'_>) -> Result<ProducerLoad, Failure> {
         if self.warmup_records >= self.length.records_max() {
             return Err(Failure::new(format!("--warmup-records {}: no record is left to report", self.warmup_records))
                 .remedy("Use fewer than --num-records."));
         }
-        let mut properties = self.properties.read(&self.cluster)?;
-        let transactions = self.transactions(&mut properties)?;
+        let transactions = self.transactions(properties)?;
         let mut load = ProducerLoad {
             cluster: properties.cluster(&self.cluster, true)?,
             topics: self.topic.clone(),
@@ -177,7 +190,7 @@ impl ProducerArguments {
             spec: self.records.spec(dialect)?,
             rate: self.throughput.0,
             unacknowledged_max: self.unacknowledged.map(|count| usize::try_from(count).unwrap_or(usize::MAX)),
-            options: self.sending.options(&mut properties, ProducerOptions::default())?,
+            options: self.sending.options(properties, ProducerOptions::default())?,
             skips_failed: dialect.is_kafka() && transactions.is_none() && !self.outcome.has_objectives(),
             transactions,
         };
@@ -186,7 +199,6 @@ impl ProducerArguments {
             return Err(Failure::new("acks: a transaction needs the acknowledgement of all replicas")
                 .remedy("Leave acks out, or set it to all."));
         }
-        properties.finish()?;
         Ok(load)
     }
 
@@ -230,6 +242,23 @@ impl ProducerArguments {
         settings.extend(producer_settings(&load.options));
         settings
     }
+}
+
+/// Kafka's producer waits `block_ms` for the broker and the topic, and then fails the record. It does so for each
+/// record, which can take days. One wait gives the same result.
+fn await_topics(load: &ProducerLoad, block_ms: u64) -> Result<(), LoadError> {
+    let mut driver = load.cluster.driver();
+    let mut has_warned = false;
+    for topic in &load.topics {
+        producer::wait_for_topic(&mut driver, topic, block_ms, |error| {
+            if error.is_retriable() && !has_warned {
+                note(format!("WARN {error}; waiting up to {block_ms} ms (max.block.ms)"));
+                has_warned = true;
+            }
+            error.is_retriable()
+        })?;
+    }
+    Ok(())
 }
 
 /// Kafka's tool measures whole milliseconds. Rounding up keeps the maximum above the mean.
