@@ -290,7 +290,7 @@ impl Admin {
 
     /// As [`answers`](Self::answers), with the cause.
     pub(crate) fn probe(&mut self, broker: NodeId) -> Result<(), Failure> {
-        self.run(admin::metadata(Some(&[])).to(Destination::Node(broker))).map(drop)
+        Ok(self.run(admin::metadata(Some(&[])).to(Destination::Node(broker))).map(drop)?)
     }
 
     /// The named topics, or all of them.
