@@ -189,8 +189,8 @@ def test_names_of_topics_match_as_in_java(broker, toolbox, tmp_path):
         out = Player(program, broker, "java")(CONSUMER, r"--include \Qjava\E[\w-.]\p{Lower} --num-records 3")
         assert ", 3, " in out, out
     # Java reads this as a few letters, and other engines as all of them.
-    status, _, err = Ours(tmp_path).run(*listing, "[[:alpha:]]+")
-    assert status == 1 and "Java reads it as single characters" in err, err
+    status, out, _ = Ours(tmp_path).run(*listing, "[[:alpha:]]+")
+    assert status == 1 and "Java reads it as single characters" in out, out
 
 
 def test_old_options_without_effect_get_a_notice(broker, tmp_path):
