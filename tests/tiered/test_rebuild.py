@@ -22,6 +22,7 @@ OTHER_ID = "A" * 22
 
 @pytest.fixture
 def node(brokers, store):
+    """Its list has tiny segments until it is damaged. They would refuse the batch of a rebuild."""
     node = brokers.create("corelane-2", **settings(store)).start()
     create_topic(node, METADATA, **{"internal.segment.bytes": 1024, "retention.ms": -1})
     return node
@@ -39,11 +40,13 @@ def contents(store):
 
 def empty_list(node):
     """No broker can notice this loss."""
+    Log(node, METADATA).alter(internal_segment_bytes=None)
     lose(Log(node, METADATA))
 
 
 def expire_list(node):
     """Leaves the last segment, as retention does."""
+    Log(node, METADATA).alter(internal_segment_bytes=None)
     node.stop()
     folder = node.directory / f"{METADATA}-0"
     last = max(folder.glob("*.log")).stem

@@ -154,7 +154,10 @@ impl Objects {
         let folder = format!("{}{}/", self.folder(log), log.key.index);
         let within = self.sizes.range(folder.clone()..).map(|(key, _)| key).take_while(|key| key.starts_with(&folder));
         let unknown = Vec::from_iter(within.filter(|key| key.ends_with(suffix) && !known.contains(*key)));
-        in_parallel(&unknown, |key| self.whole_copy(log, key))
+        let mut copies = in_parallel(&unknown, |key| self.whole_copy(log, key));
+        // Retention may have deleted a manifest since the listing.
+        copies.retain(|copy| !matches!(copy, Err(flaw) if flaw.kind == Kind::Missing && flaw.key.ends_with(suffix)));
+        copies
     }
 
     fn whole_copy(&self, log: &TieredLog, key: &str) -> Result<Arc<RemoteSegment>, Flaw> {
