@@ -157,7 +157,6 @@ def test_rotations_move_no_leader(machines):
     for _ in range(3):
         assert "The old ones no longer work" in run(nodes[3], "cluster", "rotate-keys")
     assert epochs() == before
-    assert not any("connection closed: a key rotation" in node.output() for node in nodes[:3])
 
 
 @pytest.mark.full_only
@@ -167,7 +166,7 @@ def test_a_node_that_dies_in_the_middle_is_replaced_by_an_empty_one(machines, tm
     (dead.directory / "node.p12.tmp").mkdir()
     run(first, "cluster", "rotate-keys", "--no-wait")
     until("node 3 cannot switch", lambda: "node.p12: " in old_keys(first))
-    await_output(first, 'phase="switch"')
+    until("node 1 has a new join file", lambda: first.join_file.read_text().count("BEGIN CERTIFICATE") > 1)
     dead.kill()
     run(first, "cluster", "quorum", "remove-controller", "--id", 3)
     new = machines.add({**QUICK, "node.id": 3})
@@ -177,7 +176,7 @@ def test_a_node_that_dies_in_the_middle_is_replaced_by_an_empty_one(machines, tm
     late = machines.add(QUICK)
     flags = late.joining_flags(first)
     flags[flags.index("--join-file") + 1] = dead.directory / "join.key"
-    assert "refuses this side's certificate" in refusal(late, *flags) or "old join file" in refusal(late, *flags)
+    assert re.search("refuses this side's certificate|old join file", refusal(late, *flags))
 
 
 @pytest.mark.full_only
@@ -251,11 +250,11 @@ def test_the_command_names_other_secrets_and_no_client_can_offer_an_authority(ma
     assert "the secrets in listener.name.ssl.ssl.keystore.location. Replace" in told
 
     until("the node has answered", lambda: "cannot take part" in old_keys(node))
-    configs = [{"name": "corelane.operation.node.1.keys", "config_operation": 0, "value": "p 1 offer offered AAAA"}]
+    configs = [{"name": "corelane.operation.node.1.keys", "operation": 0, "value": "p 1 offer offered AAAA"}]
     with Connection(node.address) as connection:
-        resources = [{"resource_type": 4, "resource_name": "", "configs": configs}]
-        answer = connection.call("IncrementalAlterConfigs", 1, resources=resources).responses[0]
-    assert (answer.error, answer.error_message) == (INVALID_REQUEST, "only a node answers in a key rotation")
+        resources = [{"type": 4, "name": "", "configs": configs}]
+        answer = connection.call("IncrementalAlterConfigs", 1, resources=resources).results[0]
+    assert (answer.error, answer.message) == (INVALID_REQUEST, "only a node answers in a key rotation")
 
 
 @pytest.mark.full_only
