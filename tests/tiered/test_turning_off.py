@@ -60,7 +60,8 @@ def with_short_followers(cluster, *followers):
 
 def committed(history):
     """The offsets and values that a `read_committed` consumer gets from the leader."""
-    read = Confluent().consume(history.log.broker.address, "t", 0, read_committed=True)
+    log = history.log
+    read = Confluent().consume(log.broker.address, "t", 0, log.offset(LOG_START), read_committed=True)
     return [(record.offset, record.value[:12]) for record in read]
 
 

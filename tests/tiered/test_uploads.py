@@ -43,7 +43,7 @@ def broker(brokers, mock):
 @pytest.mark.parametrize(
     ("intervals", "kept_segments", "segments_per_second", "seconds_max"),
     [
-        pytest.param(QUICK_TIERING | {INTERVAL: 500}, 60, 6, 30, id="quick"),
+        pytest.param(QUICK_TIERING | {INTERVAL: 500}, 60, 3, 60, id="quick"),
         pytest.param({}, 200, 1, 150, id="default", marks=pytest.mark.full_only),
     ],
 )

@@ -62,7 +62,7 @@ impl<S: ShardSys> TieredPartition<S> {
         };
         let needs_room = settings.tiering.is_some_and(|rules| rules.copies)
             && ((log.is_near_floor() && active.bytes >= REMOTE_SMALL_SEGMENT_BYTES)
-                || (log.lacks_space() && active.bytes >= REMOTE_FULL_DISK_ROLL_BYTES_MIN));
+                || (log.is_at_floor() && active.bytes >= REMOTE_FULL_DISK_ROLL_BYTES_MIN));
         // While older segments wait for their upload, rolls would only make small ones.
         if !(is_expired || needs_room) || self.copied_to() < active.base {
             return false;

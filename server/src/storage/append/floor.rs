@@ -55,6 +55,11 @@ impl Floor {
         self.is_within(self.bytes())
     }
 
+    /// False in the first part of a start, when the other answers mean nothing.
+    pub(crate) fn is_measured(&self) -> bool {
+        self.limit_bytes.load(Ordering::Relaxed) > 0 || self.is_reached()
+    }
+
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Acquire)
     }

@@ -95,6 +95,7 @@ impl<S: Sys> PartitionLog<S> {
         self.machine.borrow().lacks_records()
             && self.state() == State::Serving
             && self.is_intact()
+            && self.credit.borrow().floor().is_measured()
             && !self.is_near_floor()
             && !self.moving.is_copied.get()
     }

@@ -24,6 +24,11 @@ impl<S: Sys> PartitionLog<S> {
         self.lacks_space() || self.credit.borrow().floor().is_near()
     }
 
+    /// Whether its disk refuses producers.
+    pub(crate) fn is_at_floor(&self) -> bool {
+        self.credit.borrow().floor().is_reached()
+    }
+
     /// The modification times of the segments whose timestamps are missing or lie in the future.
     pub(crate) async fn file_times(&self) -> io::Result<BTreeMap<Offset, Timestamp>> {
         let bases: Vec<Offset> = {
