@@ -140,7 +140,7 @@ def test_a_client_creates_the_topic_with_its_own_settings(tiered_broker):
     with Session(tiered_broker.address) as session:
         topic = session.call("Metadata", 1, topics=[{"name": METADATA}]).topics[0]
         assert (topic.error, len(topic.partitions)) == (0, 3)
-        resources = [{"type": TOPIC_RESOURCE, "name": METADATA, "keys": ["retention.ms"]}]
+        resources = [{"resource_type": TOPIC_RESOURCE, "resource_name": METADATA, "configuration_keys": ["retention.ms"]}]
         assert session.call("DescribeConfigs", 1, resources=resources).results[0].configs[0].value == "-1"
 
 
