@@ -254,7 +254,7 @@ def test_the_command_names_other_secrets_and_no_client_can_offer_an_authority(ma
     with Connection(node.address) as connection:
         resources = [{"type": 4, "name": "", "configs": configs}]
         answer = connection.call("IncrementalAlterConfigs", 1, resources=resources).results[0]
-    assert (answer.error, answer.message) == (INVALID_REQUEST, "only a node answers in a key rotation")
+    assert (answer.error, answer.error_message) == (INVALID_REQUEST, "only a node answers in a key rotation")
 
 
 @pytest.mark.full_only
