@@ -140,8 +140,8 @@ def test_a_client_creates_the_topic_with_its_own_settings(tiered_broker):
     with Session(tiered_broker.address) as session:
         topic = session.call("Metadata", 1, topics=[{"name": METADATA}]).topics[0]
         assert (topic.error, len(topic.partitions)) == (0, 3)
-        resources = [{"resource_type": TOPIC_RESOURCE, "resource_name": METADATA, "configuration_keys": ["retention.ms"]}]
-        assert session.call("DescribeConfigs", 1, resources=resources).results[0].configs[0].value == "-1"
+        resource = {"resource_type": TOPIC_RESOURCE, "resource_name": METADATA, "configuration_keys": ["retention.ms"]}
+        assert session.call("DescribeConfigs", 1, resources=[resource]).results[0].configs[0].value == "-1"
 
 
 @pytest.mark.parametrize("policy", ["delete", pytest.param("compact,delete", marks=pytest.mark.full_only)])
