@@ -1,15 +1,25 @@
 """Are two clusters with the same id told apart, and is no node of the same cluster refused?"""
 
+import re
 import shutil
 
 import pytest
 
 from cluster.test_quorum_guards import SMALL_SEGMENTS, newest_snapshot, set_quota
+from harness.cluster import CONTROLLERS, Cluster
+from harness.nodes import CorelaneController
 from harness.waiting import until
+
+ASKS_KAFKA = False
 
 OTHER_HISTORY = "the same id as this directory's, and another history"
 BROKER = 4
 PRUNED = SMALL_SEGMENTS | {"metadata.max.retention.bytes": 1}
+
+
+def history_ids(node) -> set[bytes]:
+    contents = b"".join(path.read_bytes() for path in (node.directory / "__cluster_metadata-0").glob("0*"))
+    return set(re.findall(rb"corelane\.history\.id.([\w-]{22})", contents))
 
 
 def first_offset(node) -> int:
@@ -73,3 +83,29 @@ def test_nodes_return_to_their_own_cluster_after_its_log_was_pruned(quorum_with)
     prune_beyond(cluster, max(map(committed_offset, away)) + 100)
     cluster.start_nodes(*(node.node_id for node in away))
     cluster.await_caught_up()
+
+
+@pytest.mark.full_only
+@pytest.mark.parametrize("other", ["kafka", "released"])
+def test_other_programs_keep_the_history_id(tmp_path, cluster_toolbox, format_5_program, monkeypatch, other):
+    monkeypatch.setitem(CONTROLLERS, "released", type("Released", (CorelaneController,), {"binary": format_5_program}))
+    with Cluster(tmp_path, ["corelane", "kafka"], cluster_toolbox, controller="corelane") as cluster:
+        cluster.start()
+        (chosen,) = history_ids(cluster.controller)
+        cluster.change_controller(other)
+        controller = cluster.controller
+        controller.stop()
+        controller.settings |= SMALL_SEGMENTS
+        controller.write_properties()
+        cluster.restart_controller()
+        deletion = {"type": 4, "name": "-1", "configs": [{"name": "corelane.history.id", "operation": 1}]}
+        assert cluster.change("IncrementalAlterConfigs", 1, resources=[deletion]).results[0].error
+        for rate in range(1, 60):
+            assert set_quota(cluster, rate) == 0
+        snapshot = until("it has a snapshot", lambda: max(controller.directory.glob("*/0*.checkpoint"), default=None))
+        assert chosen in snapshot.read_bytes()
+
+        cluster.change_controller("corelane")
+        cluster.create_topic("later", [1, 2])
+        cluster.await_isr("later", 1, 2)
+        assert history_ids(cluster.controller) == history_ids(cluster.brokers[2]) == {chosen}
