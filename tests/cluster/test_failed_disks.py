@@ -88,8 +88,26 @@ def test_self_healing_rebuilds_the_replicas_of_a_failed_disk(cluster, disk):
     configure(cluster.brokers[1], f"{AFTER}=1000")
     fail(cluster, disk)
     cluster.await_isr("t", 1, 3)
-    await_finding(cluster.brokers[1], "healing_blocked", "alone-0: no leader to copy from, so its offline replica")
+    await_finding(cluster.brokers[1], "partitions_offline", "a failed disk, in topic alone")
     assert (sorted(cluster.partition("t").replicas), cluster.partition("alone").replicas) == ([1, 3], [2])
+
+
+@pytest.mark.full_only
+def test_the_replicas_on_the_only_data_disk_of_a_broker_are_rebuilt(unstarted, disk):
+    cluster, broker = unstarted, unstarted.brokers[2]
+    broker.data_directories.append(disk)
+    broker.settings |= {"log.dirs": disk, "metadata.log.dir": broker.directory}
+    first = cluster.start().brokers[1]
+    cluster.create_topic("t", [2, 1], min_insync_replicas=1)
+    write(broker, "t", b"kept")
+    disk.rename(disk.with_name("failed"))
+    disk.touch()
+    until("the replica is offline", lambda: 2 in cluster.partition("t", told_by=first).offline_replicas)
+    cluster.settle()
+    run(first, "cluster", "move", "--offline")
+    cluster.await_isr("t", 1, 3)
+    repair(cluster, disk)
+    assert has_kept_files(disk)
 
 
 def test_a_log_that_is_refused_out_of_sync_is_rebuilt_and_its_files_stay(cluster, disk):
