@@ -194,7 +194,7 @@ impl<'a> Operations<'a> {
 }
 
 impl MetadataImage {
-    /// What the registered process of that node has made of the present phase.
+    /// The outcome of the present phase in that node's registered process.
     #[must_use]
     pub fn key_outcome(&self, id: NodeId) -> Option<Outcome> {
         let operations = self.operations();

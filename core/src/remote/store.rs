@@ -7,7 +7,6 @@ use std::sync::atomic::AtomicU64;
 use bytes::Bytes;
 
 use crate::base::Offset;
-use crate::config::StoreConfig;
 
 /// One operation. Keys are whole, with their prefix. Only `Get` returns bytes.
 ///
@@ -61,7 +60,7 @@ impl StoreError {
 
     /// The store answers, and is not the one that has the cluster's segments.
     #[must_use]
-    pub fn foreign(store: &StoreConfig, marker_key: &str) -> Self {
+    pub fn foreign(store: &dyn std::fmt::Display, marker_key: &str) -> Self {
         let message = format!(
             "neither the marker object {marker_key} nor this cluster's segments are in {store}; mount the directory, \
              or restore the bucket and the key prefix in the settings"

@@ -251,8 +251,8 @@ impl<S: Sys> Channel<S> {
         answer.await.map(drop)
     }
 
-    /// Sends requests that get no response, until the next login or key is due. `next` is called again once its last request
-    /// is in the socket.
+    /// Sends requests that get no response, until the next login or key is due. `next` is called again once its
+    /// last request is in the socket.
     ///
     /// # Errors
     /// The node has closed the connection or has answered, or a request has found no room within `timeout_ms`.

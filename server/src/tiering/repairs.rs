@@ -185,7 +185,7 @@ impl<S: ShardSys> Tiering<S> {
         if !self.is_in_term(partition, term) || log.machine.borrow().lineage().shared_end(copy) < copy.end {
             return Ok(false);
         }
-        // Otherwise it has earlier records, and a backup may bring them back. Readers prefer the copy that starts later.
+        // Otherwise it has earlier records, and a backup may bring them back. Readers prefer the later start.
         if copy.start.max(log_start) >= local_start {
             let deletion =
                 listed.marked(Tag::Replaced).update(SegmentState::DeletionStarted, log.node, self.shard.sys.wall());

@@ -8,6 +8,7 @@ mod container;
 mod draft;
 mod forming;
 mod logging;
+mod own_store;
 mod protection;
 mod web_server;
 

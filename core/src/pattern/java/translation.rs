@@ -59,7 +59,7 @@ struct Flags {
     dot_matches_all: bool,
 }
 
-/// What a part of a pattern can match.
+/// The possible matches of a part of a pattern.
 #[derive(Clone, Copy)]
 struct Shape {
     may_be_empty: bool,

@@ -10,7 +10,7 @@
 //! | `node.p12`, `ca.p12` | the key store and the trust store |
 //! | `cluster.properties` | the settings |
 //!
-//! `.corelane_address` follows if the node has chosen its own address. A key rotation adds `join.key.next` for its time.
+//! `.corelane_address` follows if the node has chosen its own address. A key rotation adds `join.key.next`.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};

@@ -22,7 +22,6 @@ mod machine;
 mod memory;
 mod mounts;
 mod network;
-pub(crate) mod own_store;
 mod process;
 mod processor;
 mod quota;

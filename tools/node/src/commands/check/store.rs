@@ -9,7 +9,7 @@ use corelane_store::BlockingStore;
 use corelane_tools::support::random::random_bits;
 
 use super::finding::{Finding, Outcome, Unknown};
-use super::own_store::Evidence;
+use crate::own_store::Evidence;
 
 const CONTENTS: &[u8] = b"`corelane check` has written this object. It may be deleted.\n";
 

@@ -5,7 +5,7 @@ use corelane_server::sys::linux::{block_signals, give_way, install_store, let_sh
 use corelane_store::{BlockingStore, Priority, Store, StoreThread};
 use corelane_tools::support::failure::Failure;
 
-use crate::commands::check::own_store::Evidence;
+use crate::own_store::Evidence;
 
 /// Checks that the source of credentials is complete. The store is not contacted: a node starts while it is down.
 pub(super) fn open(config: &BrokerConfig) -> Result<Option<Store>, Failure> {
