@@ -137,6 +137,7 @@ fn each_fault_gives_one_finding() {
         (|it| own(it).operations.awaiting_restart.push(NodeId(2)), "being restarted"),
         (|it| own(it).operations.healing = Some("Node 2 is away.".to_owned()), "Self-healing has"),
         (|it| own(it).operations.healing_obstacle = Some("No room.".to_owned()), "is blocked"),
+        (|it| own(it).operations.old_keys = Some("It waits.".to_owned()), "Old keys"),
         (|it| own(it).operations.is_balancing = true, "being balanced"),
         (|it| own(it).operations.stall = Some("No room.".to_owned()), "no progress"),
     ];

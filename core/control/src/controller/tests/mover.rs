@@ -142,7 +142,11 @@ impl Cluster {
                 self.mover = Mover::default();
                 self.steps(1);
             }
-            assert!(self.moving().len() <= MOVES_OF_BROKER_MAX / LARGE_MOVE_WEIGHT);
+            for id in ids(&[1, 2, 3, 4]) {
+                let moving = self.moving().into_iter().map(|index| self.world.partition(index));
+                let copies = moving.filter(|it| it.leader == Some(id) || it.adding_replicas.contains(&id)).count();
+                assert!(copies <= MOVES_OF_BROKER_MAX / LARGE_MOVE_WEIGHT, "node {id} takes part in {copies} copies");
+            }
             for index in self.moving() {
                 let partition = self.world.partition(index);
                 let isr: Vec<i32> = partition.isr.iter().chain(&partition.adding_replicas).map(|id| id.0).collect();
