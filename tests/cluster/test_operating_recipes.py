@@ -42,7 +42,7 @@ def start(nodes) -> None:
 @pytest.mark.default_cases(count=[1])
 @pytest.mark.parametrize("count", [1, 3])
 def test_a_cold_copy_brings_back_what_was_deleted(count, tmp_path):
-    copy, restore, elect = blocks("backup.md", "sh")
+    copy, restore, _, elect = blocks("backup.md", "sh")
 
     def on(node: Machine, commands: str) -> None:
         paths = {"/var/lib/corelane": node.directory, "/backup/corelane": tmp_path / node.host}
