@@ -64,12 +64,16 @@ def test_old_copies_do_not_pass_for_the_new_records_of_a_restored_folder(tiered_
     tiered_broker.stop()
     for folder in folders:
         shutil.copytree(folder, tmp_path / "backup" / folder.name)
+    # Newer checkpoints would show the loss, and the log would go on in a new leader epoch.
+    checkpoints = {file: file.read_bytes() for file in tiered_broker.directory.glob("*-checkpoint") if with_metadata}
     tiered_broker.start()
     log.await_offset(LAST_COPIED, log.fill(4) - SEGMENT_RECORDS - 1)
     tiered_broker.stop()
     for folder in folders:
         shutil.rmtree(folder)
         shutil.copytree(tmp_path / "backup" / folder.name, folder)
+    for file, contents in checkpoints.items():
+        file.write_bytes(contents)
     tiered_broker.start()
     assert log.offset(LOG_END) == restored_end
     values = [b"new %d" % number + bytes(VALUE_BYTES) for number in range(5 * SEGMENT_RECORDS)]
