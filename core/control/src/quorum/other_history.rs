@@ -41,10 +41,12 @@ impl Replica {
 
     /// The minority ends, and keeps its log. A single controller may be the one with the wrong directory.
     pub(super) fn note_other_history(&mut self, from: &Address) {
-        if self.leading().is_some() {
+        let known = self.known_controllers();
+        // A leader may have named another address of its own, and must not count twice.
+        if self.leading().is_some() || !known.contains(from) {
             return;
         }
-        let controllers = self.known_controllers().len() + usize::from(self.is_among(self.voters()));
+        let controllers = known.len() + usize::from(self.is_among(self.voters()));
         if 2 * self.false_leader.note_other_cluster(from) > controllers {
             self.fault = Some(QuorumFault::OtherHistory);
         }

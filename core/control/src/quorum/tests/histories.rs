@@ -6,7 +6,8 @@ use super::*;
 /// Three static voters and broker 9, with that many topics.
 fn cluster(history: Option<u8>, topics: u8) -> Nodes {
     let mut nodes = Nodes::of(3, true);
-    nodes.nodes.insert(9, Node::newcomer(broker(9)));
+    let bootstrap_servers = (1..=3).map(|id| Address::from(&controller(id).endpoints[0])).collect();
+    nodes.nodes.insert(9, Node::formatted(ReplicaConfig { bootstrap_servers, ..broker(9) }, Vec::new()));
     if let Some(history) = history {
         name_history(&mut nodes, history);
     }
