@@ -12,7 +12,7 @@ import pytest
 
 from cluster.test_balancing import STEADY, run
 from cluster.test_findings import report
-from cluster.test_forming import QUICK, await_output, await_values, corelane, create, pkcs12, refusal, write
+from cluster.test_forming import QUICK, await_values, corelane, create, pkcs12, refusal, write
 from crash.check import assert_nothing_lost, consume_all, read_acknowledged
 from crash.test_kill import Load
 from harness.broker import Corelane, free_port
@@ -199,9 +199,7 @@ def test_copies_from_before_a_rotation_are_restored_as_documented(machines, tmp_
     run(first, "cluster", "rotate-keys")
     newer = shutil.copy(first.directory / "join.key", tmp_path / "newer.key")
     restore(third)
-    third.spawn()
-    await_output(third, "was restored from an older copy")
-    third.kill()
+    assert "has missed a key rotation" in refusal(third)
     assert "still runs" in refusal(third, "--recover-quorum")
 
     for node in nodes:
@@ -219,6 +217,8 @@ def test_copies_from_before_a_rotation_are_restored_as_documented(machines, tmp_
     restore(first)
     first.flags = ["--recover-quorum"]
     first.start()
+    status = ("cluster", "status", "-b", first.address)
+    until("the lost nodes are fenced", lambda: len(re.findall(r"^[23] .*fenced", corelane(*status).stdout, re.M)) == 2)
     until("the survivor leads", lambda: corelane("cluster", "elect", "--unclean", "-b", first.address).returncode == 0)
     await_values(first.address, "events", {b"saved"})
     machines.add({**QUICK, "node.id": 2}).join(first)

@@ -48,6 +48,9 @@ pub(super) async fn join<S: ShardSys>(
     }
     // A new node may have to trust further keys before it can serve.
     super::keys::watch(connections, process);
+    if config.has_cluster_keys() {
+        shard.sys.spawn("other keys", Rc::clone(quorum).end_if_locked_out());
+    }
     // A broker that decides alone registers first.
     if !(config.is_broker && shard.decides_alone()) {
         quorum.start_publishing();

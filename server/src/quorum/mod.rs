@@ -34,6 +34,7 @@ mod answers;
 mod commit_mark;
 mod disks;
 mod first_files;
+mod other_keys;
 mod other_quorum;
 mod publisher;
 mod sender;

@@ -21,8 +21,8 @@ use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use corelane_core::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use corelane_core::protocol::messages::{DescribeQuorumRequest, FetchRequest};
-use corelane_tls::OTHER_KEYS;
 
+use super::other_keys::has_other_keys;
 use super::start::unusable;
 use super::{LOGGER, Quorum, store};
 use crate::error_hints::StartError;
@@ -97,7 +97,7 @@ impl<S: ShardSys> Quorum<S> {
         let timeout_ms = config.quorum.request_timeout_ms;
         let mut channel = match self.connect(&address).await {
             // This node may be a copy from before a key rotation. Its cluster still runs.
-            Err(error) if config.quorum.recovers && error.to_string().contains(OTHER_KEYS) => {
+            Err(error) if config.quorum.recovers && has_other_keys(&error) => {
                 return Some(Answer { address, epoch: LeaderEpoch(1), leader: None });
             }
             connected => connected.ok()?,

@@ -107,8 +107,8 @@ impl Enrolment {
 
     /// Whether this node must be enrolled again, because a key rotation has overtaken its first join.
     pub(crate) fn is_overtaken(&self, config: &BrokerConfig) -> Result<bool, Failure> {
-        let Some(Ok(file)) = self.join_file.as_deref().map(JoinFile::read) else { return Ok(false) };
-        NodeKeys::is_overtaken(&Directory { path: config.log_dir.clone().into() }, &file)
+        let Some(path) = &self.join_file else { return Ok(false) };
+        Ok(NodeKeys::overtaken_by(&Directory { path: config.log_dir.clone().into() }, path)?.is_some())
     }
 
     /// The flags have no effect on a member, so they must describe it.
@@ -181,6 +181,9 @@ impl Newcomer {
 
     /// Writes the files of a member. The caller holds the [lock](Self::lock).
     pub(crate) fn enrol(&self) -> Result<(), Failure> {
+        if let (Some((address, key)), Some(stored)) = (&self.joins, self.directory.settings()?) {
+            return self.member().catch_up(address, key, &stored);
+        }
         match &self.joins {
             Some((address, key)) => self.member().join(address, key, self.replaces)?,
             None => self.member().found(self.first_user.as_ref())?,

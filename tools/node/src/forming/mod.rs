@@ -38,6 +38,7 @@ pub(crate) use self::first_user::needs_scram_user;
 use self::identity_file::IdentityFile;
 use self::join_file::JoinFile;
 use self::new_member::{NewMember, of_other_cluster};
+use self::node_keys::NodeKeys;
 pub(crate) use self::node_keys::allow_rotations;
 use self::peers::Peers;
 
@@ -134,11 +135,7 @@ impl Forming {
             self.check_repeated(&directory, &config, &user)?;
             own_address::check(&directory, &config, self.named_host().is_some())?;
         }
-        if let (Some(address), Some(place), Some(_)) = (&self.join, Place::of(&stored), directory.stage()?) {
-            NewMember { directory: &directory, user: &user, place, join_file: &join_file }
-                .catch_up(address, &config)?;
-        }
-        certificate_hosts::note_mismatched(&config);
+        self.catch_up(&directory, &stored, &user)?;
         let invitation = self.cluster.as_ref().and_then(|_| invitation(&config, &join_file, "corelane start"));
         let mut startup = Startup { config, notices, given, first_join: None, invitation };
         if let Some(stage) = directory.stage()? {
@@ -195,6 +192,20 @@ impl Forming {
             (None, None) => new.found(self.first_user.read()?.as_ref())?,
         }
         own_address::record(directory, self.named_host().is_none().then_some(&new.place.host))
+    }
+
+    /// Repeats a first join that a key rotation has overtaken.
+    fn catch_up(&self, directory: &Directory, stored: &[Setting], user: &[Setting]) -> Result<(), Failure> {
+        let (Some(address), Some(path), Some(place)) = (&self.join, &self.join_file, Place::of(stored)) else {
+            return Ok(());
+        };
+        let Some(file) = NodeKeys::overtaken_by(directory, path)? else { return Ok(()) };
+        let _lock = directory.lock()?;
+        // All nodes may have been restored from before that rotation. Then this one still has the right keys.
+        if let Err(failure) = (NewMember { directory, user, place, join_file: path }).catch_up(address, &file, stored) {
+            note(format!("corelane: this node keeps its keys: {failure}"));
+        }
+        Ok(())
     }
 
     fn named_host(&self) -> Option<&String> {

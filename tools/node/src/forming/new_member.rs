@@ -156,19 +156,12 @@ impl NewMember<'_> {
     }
 
     /// Gives a node whose first join a key rotation has overtaken the keys of a newer file, if the cluster takes them.
-    pub(super) fn catch_up(&self, address: &Address, config: &BrokerConfig) -> Result<(), Failure> {
-        let Ok(join_file) = JoinFile::read(self.join_file) else { return Ok(()) };
-        if !NodeKeys::is_overtaken(self.directory, &join_file)? {
-            return Ok(());
-        }
-        let (stores, mut peers) = self.issue(&join_file, config)?;
-        if peers.members().is_ok() {
-            let _lock = self.directory.lock()?;
-            note(format!("corelane: the cluster at {address} has rotated its keys, so this node takes new ones"));
-            join_file.write(&self.directory.path.join(JOIN_FILE))?;
-            self.write_stores(&stores)?;
-        }
-        Ok(())
+    pub(super) fn catch_up(&self, address: &Address, join_file: &JoinFile, stored: &[Setting]) -> Result<(), Failure> {
+        let (stores, mut peers) = self.issue(join_file, &self.read(stored)?)?;
+        members_at(address, &mut peers)?;
+        note("corelane: the cluster has rotated its keys since this node began to join, so it takes new ones");
+        join_file.write(&self.directory.path.join(JOIN_FILE))?;
+        self.write_stores(&stores)
     }
 
     fn read(&self, member: &[Setting]) -> Result<BrokerConfig, Failure> {

@@ -97,9 +97,10 @@ impl NodeKeys {
         })
     }
 
-    /// Whether a key rotation has overtaken the first join of this node, by the evidence of that file.
-    pub(super) fn is_overtaken(directory: &Directory, file: &JoinFile) -> Result<bool, Failure> {
-        Ok(directory.stage()?.is_some() && file.authority.generation() > Self::read(directory)?.generation())
+    /// The join file at `path`, if it shows that a key rotation has overtaken the first join of this node.
+    pub(super) fn overtaken_by(directory: &Directory, path: &Path) -> Result<Option<JoinFile>, Failure> {
+        let Some(Ok(file)) = directory.stage()?.map(|_| JoinFile::read(path)) else { return Ok(None) };
+        Ok((file.authority.generation() > Self::read(directory)?.generation()).then_some(file))
     }
 
     fn path(&self, name: &str) -> PathBuf {
