@@ -122,6 +122,17 @@ def test_a_log_that_is_refused_out_of_sync_is_rebuilt_and_its_files_stay(cluster
     until("its files are put aside", lambda: has_kept_files(disk))
 
 
+def test_a_refused_sole_replica_is_not_reported_as_rebuilt(unstarted):
+    cluster = unstarted.start()
+    cluster.create_topic("lone", [2], min_insync_replicas=1)
+    write(cluster.brokers[2], "lone", b"only copy")
+    cluster.brokers[2].stop()
+    (cluster.brokers[2].directory / "lone-0" / "partition.metadata").write_text("unreadable")
+    cluster.start_broker(2)
+    await_finding(cluster.brokers[1], "logs_offline")
+    assert "may be the last copy" in run(cluster.brokers[1], "cluster", "move", "--offline", status=1)
+
+
 @pytest.mark.parametrize("way", ["healing", "move", pytest.param("remove", marks=pytest.mark.full_only)])
 def test_a_copy_goes_to_the_disk_that_has_room_for_it(unstarted, tmp_path, request, way):
     """The small disk is empty, so it has the larger share of free space."""

@@ -201,7 +201,7 @@ def test_no_replay_over_the_records_of_an_older_release(format_3_program, rack, 
     assert_no_replay_over(older, rack)
 
 
-@pytest.mark.parametrize("remedy", ["Restore the file", "remove it"])
+@pytest.mark.parametrize("remedy", ["Restore the file", "move it away"])
 def test_damage_in_the_middle_refuses_the_start(brokers, remedy):
     broker = brokers.create("corelane-2").start()
     written = kill_with_frames(broker)
@@ -215,7 +215,7 @@ def test_damage_in_the_middle_refuses_the_start(brokers, remedy):
         assert start.returncode == 1, start.stderr
         assert all(words in start.stderr for words in (journal.name, "is corrupt", remedy)), start.stderr
         assert journal.read_bytes() == damaged
-    if remedy == "remove it":
+    if remedy == "move it away":
         journal.unlink()
     else:
         journal.write_bytes(whole)

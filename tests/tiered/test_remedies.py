@@ -138,6 +138,7 @@ def test_a_corrupt_segment_is_restored_from_the_store(tiered_broker, store):
     assert store_row(tiered_broker)["verdict"] == "fine"
     [copy] = log.objects(store, f"{segment.stem}-*.log")
     assert copy.stat().st_size == segment.stat().st_size
+    assert f"baseOffset: {int(segment.stem)} " in corelane("log", "dump", str(copy)).stdout
     shutil.copyfile(copy, segment)
     remove_indexes(segment)
     tiered_broker.start()

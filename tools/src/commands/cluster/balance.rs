@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use corelane_client::{Destination, ErrorCode};
-use corelane_control::health::{self, NodeReport, PlanProgress};
+use corelane_client::ErrorCode;
 use corelane_control::planner::{Goal, Role};
 use corelane_core::base::NodeId;
 use corelane_core::compact::CompactCollect;
@@ -16,7 +15,7 @@ use corelane_core::metadata::operations::{
 };
 
 use super::moves::progress;
-use super::operations::{self, POLL_INTERVAL, retry_through_outage};
+use super::operations::{self, POLL_INTERVAL, node_reports, retry_through_outage};
 use super::rotate_keys::note_after_removal;
 use crate::cluster::describe_registered_brokers;
 use crate::cluster::quorum::describe_quorum;
@@ -305,7 +304,7 @@ impl Job {
     }
 
     fn describe(&self, admin: &mut Admin) -> Result<String, Failure> {
-        let copies = match read_progress(admin) {
+        let copies = match node_reports(admin).find_map(|report| report.operations.progress) {
             Some(whole) => whole.to_string(),
             // An older controller tells nothing of its plan.
             None => progress(admin)?.map_or_else(|| "No copy is running.".to_owned(), |it| format!("Right now, {it}.")),
@@ -313,12 +312,6 @@ impl Job {
         let Some(id) = self.leaving else { return Ok(copies) };
         Ok(format!("Node {id} has {} left. {copies}", counted(count_replicas(admin, id)?, "replica")))
     }
-}
-
-fn read_progress(admin: &mut Admin) -> Option<PlanProgress> {
-    admin.brokers().ok()?.into_iter().find_map(|id| {
-        NodeReport::of(&admin.call(Destination::Node(id), health::request(id)).ok()?)?.operations.progress
-    })
 }
 
 /// A closed output would end the command with success, before its goal is reached.

@@ -136,7 +136,11 @@ pub(crate) fn move_replicas(admin: &mut Admin, arguments: &MoveArguments, json: 
     let arrivals = survey.arrivals(&Vec::from_iter(moves.iter().map(|each| (&each.partition, each.to.as_slice()))))?;
     survey.print(&changes, Vec::new(), json)?;
     // A replica that cannot be rebuilt holds up no other.
-    let outcome = if arguments.offline { survey.check_rebuilt(&changes) } else { Ok(()) };
+    let outcome = if arguments.offline {
+        survey.check_rebuilt(&changes).and_then(|()| check_led_logs(admin, arguments))
+    } else {
+        Ok(())
+    };
     if arguments.dry_run {
         if !changes.is_empty() {
             note("Nothing was changed. Leave out --dry-run to carry this out.");
@@ -155,6 +159,17 @@ pub(crate) fn move_replicas(admin: &mut Admin, arguments: &MoveArguments, json: 
     carry_out(admin, &moves, arguments)?;
     outcome?;
     if arguments.no_wait { Ok(()) } else { line(ARRIVED) }
+}
+
+/// The metadata does not show a refused log whose broker must stay its leader. Only that broker tells of it.
+fn check_led_logs(admin: &mut Admin, arguments: &MoveArguments) -> Result<(), Failure> {
+    let is_asked_for = |name: &String| arguments.topic.is_empty() || arguments.topic.contains(name);
+    let found = operations::node_reports(admin).find_map(|report| {
+        Some((report.node_id, report.usage.blocked.offline_logs.names.into_iter().find(is_asked_for)?))
+    });
+    let Some((id, topic)) = found else { return Ok(()) };
+    Err(Failure::new(format!("broker {id} cannot use a log of topic {topic}, and no other replica can lead it"))
+        .remedy("Keep its files, which may be the last copy. The broker's log names the cause and the repair."))
 }
 
 fn carry_out(admin: &mut Admin, moves: &[Move], arguments: &MoveArguments) -> Result<(), Failure> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use corelane_client::{Destination, ErrorCode, admin};
+use corelane_control::health::{self, NodeReport};
 use corelane_core::compact::CompactCollect;
 use corelane_core::metadata::ConfigResourceKind;
 use corelane_core::metadata::operations::{PREFIX, UNKNOWN_NAME};
@@ -79,4 +80,10 @@ pub(super) fn retry_through_outage<T>(
             result => return result,
         }
     }
+}
+
+/// The reports of the brokers that answer. Each is asked only when its report is needed.
+pub(super) fn node_reports(admin: &mut Admin) -> impl Iterator<Item = NodeReport> {
+    let ids = admin.brokers().unwrap_or_default();
+    ids.into_iter().filter_map(|id| NodeReport::of(&admin.call(Destination::Node(id), health::request(id)).ok()?))
 }

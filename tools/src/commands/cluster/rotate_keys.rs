@@ -4,13 +4,11 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use corelane_client::Destination;
-use corelane_control::health::{self, NodeReport};
 use corelane_core::config::CLUSTER_TRUST_STORE;
 use corelane_core::metadata::keys::{NO_KEYS, Phase, REQUEST};
 use corelane_core::metadata::operations::{Operations, UNKNOWN_NAME};
 
-use super::operations::{self, POLL_INTERVAL, retry_through_outage};
+use super::operations::{self, POLL_INTERVAL, node_reports, retry_through_outage};
 use crate::cluster::settings::all_of_broker;
 use crate::storage::member::settings::KEY_STORE;
 use crate::support::admin::Admin;
@@ -19,7 +17,7 @@ use crate::support::output::{line, note};
 use crate::support::random::random_id;
 
 /// A rotation in which all members take part has ended by then.
-const QUIET: Duration = Duration::from_secs(10);
+const QUIET: Duration = Duration::from_secs(20);
 const JOIN_FILES: &str =
     "Each node saves a new join.key in its first data directory. Copies of the old one stop working.";
 /// The ends of the names of settings that hold or name a secret.
@@ -74,7 +72,9 @@ impl RotateArguments {
                 _ => {}
             }
             if begun.elapsed() >= QUIET
-                && let Some(cause) = cause_of_wait(admin).filter(|cause| told.as_ref() != Some(cause))
+                && let Some(cause) = node_reports(admin)
+                    .find_map(|it| it.operations.old_keys)
+                    .filter(|cause| told.as_ref() != Some(cause))
             {
                 line(format!("Old keys still work. {cause}"))?;
                 told = Some(cause);
@@ -90,12 +90,6 @@ fn explain(failure: Failure) -> Failure {
         return Failure::new("the active controller runs an older Corelane").remedy("Upgrade all nodes first.");
     }
     if text.contains(NO_KEYS) { failure.remedy("Replace the certificates or passwords of your own.") } else { failure }
-}
-
-fn cause_of_wait(admin: &mut Admin) -> Option<String> {
-    admin.brokers().ok()?.into_iter().find_map(|id| {
-        NodeReport::of(&admin.call(Destination::Node(id), health::request(id)).ok()?)?.operations.old_keys
-    })
 }
 
 /// Says what the disk of a removed node still opens.

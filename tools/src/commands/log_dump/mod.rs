@@ -144,7 +144,9 @@ enum Kind {
 impl Kind {
     fn of(path: &Path) -> Option<Self> {
         let name = path.file_name()?.to_string_lossy();
-        if let Some(segment) = SegmentFile::parse(&name) {
+        // An object of the remote store has its id between the offset and the suffix.
+        let of_object = || Some(format!("{}.log", name.strip_suffix(".log")?.split_once('-')?.0));
+        if let Some(segment) = SegmentFile::parse(&name).or_else(|| SegmentFile::parse(&of_object()?)) {
             return Some(Self::Segment(segment));
         }
         if CutFile::parse(&name).is_some() {
