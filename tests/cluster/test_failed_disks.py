@@ -129,7 +129,7 @@ def test_a_refused_sole_replica_is_not_reported_as_rebuilt(unstarted):
     cluster.brokers[2].stop()
     (cluster.brokers[2].directory / "lone-0" / "partition.metadata").write_text("unreadable")
     cluster.start_broker(2)
-    await_finding(cluster.brokers[1], "logs_offline")
+    await_finding(cluster.brokers[1], "logs_offline", "lone")
     assert "may be the last copy" in run(cluster.brokers[1], "cluster", "move", "--offline", status=1)
 
 

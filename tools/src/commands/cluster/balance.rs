@@ -304,7 +304,8 @@ impl Job {
     }
 
     fn describe(&self, admin: &mut Admin) -> Result<String, Failure> {
-        let copies = match node_reports(admin).find_map(|report| report.operations.progress) {
+        let whole = node_reports(admin).find_map(|report| report.operations.progress);
+        let copies = match whole {
             Some(whole) => whole.to_string(),
             // An older controller tells nothing of its plan.
             None => progress(admin)?.map_or_else(|| "No copy is running.".to_owned(), |it| format!("Right now, {it}.")),
