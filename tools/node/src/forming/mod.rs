@@ -136,6 +136,7 @@ impl Forming {
             own_address::check(&directory, &config, self.named_host().is_some())?;
         }
         self.catch_up(&directory, &stored, &user)?;
+        certificate_hosts::note_mismatched(&config);
         let invitation = self.cluster.as_ref().and_then(|_| invitation(&config, &join_file, "corelane start"));
         let mut startup = Startup { config, notices, given, first_join: None, invitation };
         if let Some(stage) = directory.stage()? {
