@@ -106,19 +106,22 @@ def test_a_follower_that_leads_before_it_has_the_records_loses_none(cluster, sto
     short_start = first_base(cluster, 3)
     start, kept = turn_off(history)
     history.log.alter(**REMOVED)
+    history.elect(3, 2, 1)
+    assert committed(history) == kept, "the store serves them meanwhile"
+    # The copies may go while it is out of sync.
     getattr(short, ending)()
     cluster.start_broker(3)
+    cluster.await_isr("t", 1, 2, 3)
     history.elect(3, 2, 1)
     assert history.log.offset(LOG_START) == start
     until("the cause is logged", lambda: NO_ROOM in short.log_path.read_text())
     assert {f"t:0:1:{start}", f"t:0:3:{short_start}"} < set(local_starts(cluster))
-    assert committed(history) == kept, "the store serves them meanwhile"
     [finding] = remote_findings(short)
     assert finding["kind"] == "remote_refetch_pending" and "on broker 3" in finding["cause"], finding
 
     assert alter(short, BROKER_RESOURCE, "3", {FLOOR: 0}).error == 0
-    until_equal(lambda: objects(store), set())
-    assert (first_base(cluster, 3), committed(history)) == (start, kept)
+    until_equal(lambda: (objects(store), first_base(cluster, 3)), (set(), start))
+    assert committed(history) == kept
     assert remote_findings(short) == []
 
 

@@ -89,6 +89,10 @@ impl<S: Sys> PartitionLog<S> {
             let history = self.load_remote_history(Freshness::Current).await;
             found = find(history.map_err(|error| ReadFailure::passing(error.0))?);
         }
+        // The copies go when tiering ends, also while this replica is out of sync. Nothing is lost then.
+        if found.is_none() && self.machine.borrow().lacks_records() {
+            return Err(ReadFailure::passing(format!("offset {offset} is still to be fetched from another replica")));
+        }
         let readable = found.ok_or_else(|| ReadFailure {
             message: format!("no remote segment has offset {offset}"),
             missing: Some((Part::Record, offset)),
