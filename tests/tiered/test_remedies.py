@@ -10,9 +10,11 @@ from contextlib import contextmanager
 import pytest
 
 from cluster.test_findings import report
-from cluster.test_forming import corelane
+from cluster.test_forming import QUICK, corelane, write
+from cluster.test_forming_guards import create_on
 from harness.batch import small
 from harness.drivers import Confluent
+from harness.forming import Machines
 from harness.object_stores import STORAGE, S3Mock
 from harness.session import Session, until_ready
 from harness.transactor import PRODUCE_ADDED, Transactor
@@ -322,6 +324,37 @@ def test_a_broker_without_its_copy_of_the_metadata_keeps_its_tiered_log(cluster)
     shutil.rmtree(log.broker.directory / "__cluster_metadata-0")
     cluster.start_broker(2)
     log.check(0, END)
+
+
+@pytest.mark.full_only
+@pytest.mark.parametrize("is_mounted", [True, False])
+def test_the_recovery_of_a_quorum_keeps_the_remote_records(tmp_path, store, is_mounted):
+    with Machines(tmp_path) as machines:
+        survivor, *lost = machines.form(settings=QUICK | tiered_settings(store))
+        create_on(survivor, "t", 1)
+        write(survivor.address, "t", value_at(0))
+        log = Log(survivor, "t")
+        log.alter(**TIERED_TOPIC)
+        end = log.fill(SEGMENTS)
+        log.await_offset(LOCAL_START, end - 2 * SEGMENT_RECORDS)
+        objects = set(store.rglob("*.log"))
+        for machine in (survivor, *lost):
+            machine.kill()
+        if not is_mounted:
+            store.rename(tmp_path / "unmounted")
+            store.mkdir()
+        survivor.flags = ["--recover-quorum"]
+        survivor.start()
+        until("the others are down", lambda: str(report(survivor)["findings"]).count("'broker_down'") == 2)
+        assert corelane("cluster", "elect", "--unclean", "-b", survivor.address).returncode == 0
+        if not is_mounted:
+            with Session(survivor.address) as session:
+                until("a read fails", lambda: session.fetch("t", 0) and "cannot be read" in survivor.output())
+            assert "remote_segment_missing" not in str(report(survivor)["findings"])
+            store.rmdir()
+            (tmp_path / "unmounted").rename(store)
+        log.check(0, end)
+        assert set(store.rglob("*.log")) >= objects
 
 
 @pytest.mark.full_only
