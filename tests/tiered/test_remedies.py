@@ -349,7 +349,7 @@ def test_the_recovery_of_a_quorum_keeps_the_remote_records(tmp_path, store, is_m
         assert corelane("cluster", "elect", "--unclean", "-b", survivor.address).returncode == 0
         if not is_mounted:
             with Session(survivor.address) as session:
-                until("a read fails", lambda: session.fetch("t", 0) and "cannot be read" in survivor.output())
+                assert not session.fetch("t", 0, max_wait_ms=2_000).records
             assert "remote_segment_missing" not in str(report(survivor)["findings"])
             store.rmdir()
             (tmp_path / "unmounted").rename(store)
