@@ -12,7 +12,8 @@ REFUSED = "Authentication failed: Invalid username or password"
 GO = ("franz-go", "sarama", "segmentio/kafka-go")
 # aiokafka says no more of any of them.
 UNREACHABLE = {"aiokafka": "Unable to bootstrap"}
-UNVERIFIED = {"java": "SSL handshake failed", "kcat": "broker certificate could not be verified", **UNREACHABLE}
+# librdkafka adds its hint only if the handshake outlasts its first call of OpenSSL.
+UNVERIFIED = {"java": "SSL handshake failed", "kcat": "certificate verify failed", **UNREACHABLE}
 WORDS = {
     "password": dict.fromkeys((*GO, "java", "kafkajs", "kcat"), REFUSED) | UNREACHABLE,
     "authority": dict.fromkeys(GO, "certificate signed by unknown authority") | UNVERIFIED
