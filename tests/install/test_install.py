@@ -112,7 +112,7 @@ def test_the_package(machine, brokers, tmp_path):
     # Small systems tell dpkg to omit documents, so this looks into the package.
     run("dpkg-deb", "--extract", package, tmp_path / "contents")
     assert_notices(lambda name: (tmp_path / "contents/usr/share/doc/corelane" / name).read_text())
-    assert (tmp_path / "contents/usr/share/doc/corelane/docs/start/setup.md").is_file()
+    assert (tmp_path / "contents/usr/share/doc/corelane/docs/start/cluster.md").is_file()
     unit = run(*machine, "cat", "/lib/systemd/system/corelane.service")
     service = dict(line.split("=", 1) for line in unit.splitlines() if "=" in line)
     if shutil.which("systemd-analyze"):
