@@ -4,6 +4,8 @@ use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::LazyLock;
 
+use percent_encoding::percent_decode_str;
+
 use crate::error::{Result, ensure};
 use crate::json::Json;
 use crate::limits::{Budget, NAME_BYTES_MAX};
@@ -84,7 +86,7 @@ impl<'a> Resolver<'a> {
             },
         };
         if fragment.is_empty() || fragment.starts_with('/') {
-            let pointer = percent_decode(fragment)?;
+            let pointer = percent_decode_str(fragment).decode_utf8().ok()?;
             // Confluent's registry finds the older `definitions` under the newer name too.
             let renamed = || follow(resource, &format!("/definitions/{}", pointer.strip_prefix("/$defs/")?));
             return follow(resource, &pointer).or_else(renamed);
@@ -115,17 +117,6 @@ fn follow<'a>(document: &'a Json, pointer: &str) -> Option<&'a Json> {
         Json::Array(items) => items.get(token.parse::<usize>().ok()?),
         _ => json.get(&token.replace("~1", "/").replace("~0", "~")),
     })
-}
-
-fn percent_decode(text: &str) -> Option<String> {
-    let mut pieces = text.split('%');
-    let mut bytes = pieces.next()?.as_bytes().to_vec();
-    for piece in pieces {
-        let (hex, rest) = piece.split_at_checked(2)?;
-        bytes.push(u8::from_str_radix(hex, 16).ok()?);
-        bytes.extend(rest.bytes());
-    }
-    String::from_utf8(bytes).ok()
 }
 
 /// Resolves a URI against a base (RFC 3986), which here may be a relative path itself.
