@@ -15,6 +15,7 @@ mod controller;
 mod definition;
 mod describe;
 mod disks;
+mod duration;
 mod dynamic;
 mod environment;
 mod foreign;
@@ -63,6 +64,7 @@ pub use describe::{
 pub use disks::{
     CORDONS_SETTING, FLOOR_SETTING, InvalidCordon, VERSION_WITH_CORDONS, check_unseen_cordons, floor_bytes,
 };
+pub use duration::parse_iso_duration;
 pub use dynamic::{
     InvalidBrokerConfig, can_change_at_run_time, validate_broker_config, validate_node_config, why_idle,
 };

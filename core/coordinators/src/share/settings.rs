@@ -53,7 +53,7 @@ impl DeliverySettings {
             lock_ms,
             delivery_count_max: i16::try_from(number("delivery.count.limit")).unwrap_or(i16::MAX),
             locks_max: number("partition.max.record.locks"),
-            offset_reset: OffsetReset::parse(text("share.auto.offset.reset")).unwrap_or(OffsetReset::Latest),
+            offset_reset: OffsetReset::of_stored(text("share.auto.offset.reset")),
             committed_only: text("share.isolation.level").eq_ignore_ascii_case("read_committed"),
             may_renew: !text("share.renew.acknowledge.enable").eq_ignore_ascii_case("false"),
             has_dead_letters: Target::of(metadata, group_id).is_some(),

@@ -35,8 +35,11 @@ const CORE_MAY_USE: &[&str] = &[
     "hybrid-array",
     "immutable-chunkmap",
     "inout",
-    // With the next three, for serde_json.
+    // For serde_json.
     "itoa",
+    // Only its feature `std` has a clock and reads time zones.
+    "jiff",
+    "jiff-core",
     // The names of C's types, for lz4-sys; `dependencies_point_one_way` limits its users.
     "libc",
     "lz4",
@@ -74,6 +77,8 @@ fn core_depends_on_nothing_that_reaches_outside() {
     assert!(foreign.is_empty(), "not on the list of what core may use: {foreign:?}");
     let unused: Vec<&&str> = CORE_MAY_USE.iter().filter(|name| !names.contains(name)).collect();
     assert!(unused.is_empty(), "on the list, and core does not use them: {unused:?}");
+    let features = dependencies(&[&packages[..], &["--edges", "normal,no-proc-macro", "--format", "{p} {f}"]].concat());
+    assert!(!features.iter().any(|line| line.starts_with("jiff") && line.contains("std")), "core's jiff has a clock");
 }
 
 #[test]
