@@ -437,7 +437,7 @@ def test_the_command_works_with_every_broker(broker):
         assert "UNKNOWN_TOPIC_OR_PARTITION" in corelane(broker, "topics", "describe", "own", status=1)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 @pytest.mark.default_cases(broker_kind=["corelane-1"])
 def test_files_that_were_saved_on_windows(broker, broker_kind, encoding, tmp_path):
     topic = f"saved-as-{encoding}"

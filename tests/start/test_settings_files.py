@@ -149,7 +149,7 @@ def test_a_file_that_people_have(file, tmp_path, broker_kind, monkeypatch):
     assert foreign <= set(idle), foreign - set(idle)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "latin-1", "gbk", "utf-16", "utf-16-le", "utf-16-be"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "latin-1", "gbk", "utf-16"])
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"], ids=["lf", "crlf", "cr"])
 def test_a_file_however_it_was_saved(tmp_path, encoding, end):
     """The first setting keeps a reader that misses the others from opening the broker on the default port."""

@@ -198,7 +198,7 @@ fn unescape(text: &str) -> Result<String, SyntaxError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::text_file::decode_text;
+    use crate::text_file::{UnmarkedUtf16, decode_text};
 
     fn pairs(text: &str) -> Vec<(String, String)> {
         parse_properties("f", text).unwrap().into_iter().map(|s| (s.name, s.value)).collect()
@@ -251,15 +251,15 @@ mod tests {
             text.chars().map(|c| u8::try_from(c).unwrap()).collect(),
             marked(b"\xff\xfe", &utf16(u16::to_le_bytes)),
             marked(b"\xfe\xff", &utf16(u16::to_be_bytes)),
-            utf16(u16::to_le_bytes),
-            utf16(u16::to_be_bytes),
         ] {
-            assert_eq!(pairs(&decode_text(&bytes)), expected, "{bytes:?}");
+            assert_eq!(pairs(&decode_text(&bytes).unwrap()), expected, "{bytes:?}");
         }
+        assert_eq!(decode_text(&utf16(u16::to_le_bytes)), Err(UnmarkedUtf16));
+        assert_eq!(decode_text(&utf16(u16::to_be_bytes)), Err(UnmarkedUtf16));
         // GBK, and a UTF-16 file that was truncated in the middle of a character.
-        assert_eq!(pairs(&decode_text(b"# \xb1\xa3\xc1\xf4\na=1"))[0], expected[1]);
-        assert_eq!(decode_text(b"\xff\xfea\0=\0\n"), "a=\u{fffd}");
-        assert_eq!(decode_text(b""), "");
+        assert_eq!(pairs(&decode_text(b"# \xb1\xa3\xc1\xf4\na=1").unwrap())[0], expected[1]);
+        assert_eq!(decode_text(b"\xff\xfea\0=\0\n").unwrap(), "a=\u{fffd}");
+        assert_eq!(decode_text(b"").unwrap(), "");
     }
 
     #[test]

@@ -34,7 +34,7 @@ fn file() -> Target {
 }
 
 fn read_file(data: &[u8]) {
-    let text = decode_text(data);
+    let Ok(text) = decode_text(data) else { return };
     let _ = parse_override(&text);
     let Ok(settings) = parse_properties("server.properties", &text) else { return };
     let _ = BrokerConfig::from_settings(&settings);

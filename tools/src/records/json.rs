@@ -9,6 +9,7 @@ use std::io::{self, Write};
 use corelane_client::parse_header_line;
 use corelane_core::base::{PartitionIndex, Timestamp};
 use corelane_core::record::Header;
+use corelane_core::text_file::UnmarkedUtf16;
 use corelane_formats::wire::SchemaId;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
@@ -134,6 +135,7 @@ pub(crate) fn parse(line: &[u8]) -> Result<InputRecord<'_>, Failure> {
 }
 
 fn parse_record(line: &[u8]) -> Result<InputRecord<'_>, Failure> {
+    UnmarkedUtf16::check(line)?;
     let text = str::from_utf8(line).map_err(|_| Failure::new("it is not UTF-8"))?.trim_start_matches('\u{feff}');
     read::<IgnoredAny>("invalid JSON", text)?;
     let mut fields = Fields::of(text)?;

@@ -204,10 +204,10 @@ impl ClusterArguments {
     }
 }
 
-/// Reads a text file and detects its encoding, since editors and export tools differ.
+/// Reads a text file in the encoding that its byte order mark names.
 pub(crate) fn read_text(path: &Path) -> Result<String, Failure> {
     let bytes = std::fs::read(path).map_err(|error| Failure::from(error).during(&path.display().to_string()))?;
-    Ok(decode_text(&bytes))
+    decode_text(&bytes).map_err(|error| Failure::from(error).during(&path.display().to_string()))
 }
 
 /// Reads a properties file as pairs of name and value.

@@ -127,14 +127,15 @@ pub fn read_file(path: &Path) -> Result<Vec<Setting>, Failure> {
 pub fn read_server_properties(path: &Path) -> Result<Vec<Setting>, Failure> {
     let name = path.display().to_string();
     let bytes = read_small_file(path)?;
-    let settings = parse_properties(&name, &decode_text(&bytes)).map_err(|errors| refused(&errors))?;
+    let text = decode_text(&bytes).map_err(|error| Failure::from(error).during(&name))?;
+    let settings = parse_properties(&name, &text).map_err(|errors| refused(&errors))?;
     let errors = user_names::misread(&name, &bytes, &settings);
     if errors.is_empty() { Ok(settings) } else { Err(refused(&errors)) }
 }
 
-/// The text of a file with settings or secrets, in any encoding that an editor saves.
+/// The text of a file with settings or secrets, in the encoding that its byte order mark names.
 pub fn read_small_text(path: &Path) -> Result<String, Failure> {
-    read_small_file(path).map(|bytes| decode_text(&bytes))
+    decode_text(&read_small_file(path)?).map_err(|error| Failure::from(error).during(&path.display().to_string()))
 }
 
 fn read_small_file(path: &Path) -> Result<Vec<u8>, Failure> {

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::{fmt, io};
 
 use corelane_client::{ConnectionError, ErrorCode, RequestError};
+use corelane_core::text_file::UnmarkedUtf16;
 
 use super::output::note;
 
@@ -136,6 +137,12 @@ impl From<RequestError> for Failure {
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         if error.kind() == io::ErrorKind::BrokenPipe { Self::OutputClosed } else { Self::new(error.to_string()) }
+    }
+}
+
+impl From<UnmarkedUtf16> for Failure {
+    fn from(error: UnmarkedUtf16) -> Self {
+        Self::new(error.to_string())
     }
 }
 

@@ -1,6 +1,7 @@
 //! Errors of key stores and trust stores. Each text follows the name of the store, and says how to repair it.
 
 use super::Kind;
+use crate::text_file::UnmarkedUtf16;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
@@ -9,6 +10,8 @@ pub enum StoreError {
          a PEM file"
     )]
     UnknownFormat,
+    #[error(transparent)]
+    Encoding(#[from] UnmarkedUtf16),
     #[error(
         "it is a JCEKS store, which is not supported; convert it: keytool -importkeystore -srckeystore FILE \
          -srcstoretype JCEKS -destkeystore NEW -deststoretype PKCS12"

@@ -24,7 +24,7 @@ pub(super) fn read(
     password: Option<&str>,
     key_password: Option<&str>,
 ) -> Result<Contents, StoreError> {
-    let text = Some(decode_text(bytes)).filter(|text| text.contains(BEGIN)).ok_or(StoreError::UnknownFormat)?;
+    let text = Some(decode_text(bytes)?).filter(|text| text.contains(BEGIN)).ok_or(StoreError::UnknownFormat)?;
     if password.is_some() {
         return Err(match kind {
             Kind::Keys => StoreError::PemKeyStorePassword,

@@ -32,7 +32,8 @@ impl JoinFile {
                 .remedy("Name a copy of the join.key in the first data directory of a member.")
         };
         let bytes = fs::read(path).map_err(|error| failed(&error))?;
-        let file = Self::parse(&bytes).ok_or_else(|| failed(&"it is no join file"))?;
+        let text = decode_text(&bytes).map_err(|error| failed(&error))?;
+        let file = Self::parse(&text).ok_or_else(|| failed(&"it is no join file"))?;
         if fs::metadata(path)?.permissions().mode() & 0o077 != 0 {
             note(format!("corelane: other users can read {name}, and so join the cluster; run `chmod 600 {name}`"));
         }
@@ -41,7 +42,7 @@ impl JoinFile {
 
     /// The file of that name in a member's directory, if it is a join file.
     pub(super) fn kept_in(directory: &Directory, name: &str) -> Option<Self> {
-        Self::parse(&fs::read(directory.path.join(name)).ok()?)
+        Self::parse(&decode_text(&fs::read(directory.path.join(name)).ok()?).ok()?)
     }
 
     pub(super) fn write(&self, path: &Path) -> Result<(), Failure> {
@@ -57,9 +58,9 @@ impl JoinFile {
         Self { others: all.iter().filter(|it| *it != self.authority.certificate()).cloned().collect(), ..self }
     }
 
-    fn parse(bytes: &[u8]) -> Option<Self> {
+    fn parse(text: &str) -> Option<Self> {
         // A file that was pasted may be indented.
-        let text = decode_text(bytes).lines().map(str::trim).collect::<Vec<_>>().join("\n");
+        let text = text.lines().map(str::trim).collect::<Vec<_>>().join("\n");
         let (head, stores) = text.split_at(text.find("-----BEGIN")?);
         let cluster_id = head.lines().find_map(|line| line.strip_prefix(CLUSTER_ID))?.trim().to_owned();
         let (authority, others) = ClusterAuthority::parse(stores)?;

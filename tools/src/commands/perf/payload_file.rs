@@ -4,7 +4,7 @@ use std::path::Path;
 
 use corelane_core::limits::ARGUMENT_PATTERN_BYTES_MAX;
 use corelane_core::pattern::java::Scanner;
-use corelane_core::text_file::decode_text;
+use corelane_core::text_file::decode_unicode;
 
 use super::dialect::Dialect;
 use crate::support::failure::Failure;
@@ -18,12 +18,10 @@ pub(super) fn read_values(path: &Path, delimiter: &str, dialect: Dialect<'_>) ->
     let directory = std::env::current_dir().unwrap_or_default();
     dialect.kafka_line(format!("Reading payloads from: {}", directory.join(path).display()))?;
     let bytes = std::fs::read(path).map_err(|error| Failure::from(error).during(&name))?;
-    let is_utf16 = matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, ..] | [0, _, ..]);
     // Text in another encoding would be changed by decoding, so the records would differ from the file.
-    if !is_utf16 && std::str::from_utf8(&bytes).is_err() {
+    let Some(text) = decode_unicode(&bytes).map_err(|error| Failure::from(error).during(&name))? else {
         return Err(Failure::new(format!("{name}: it is not UTF-8 text")).remedy("Save it as UTF-8."));
-    }
-    let text = decode_text(&bytes);
+    };
     let tokens = scanner.tokens(&text).map_err(|why| wrong(format!("Java may split {name} otherwise: {why}")))?;
     let mut values: Vec<Vec<u8>> = tokens.into_iter().map(|it| it.as_bytes().to_vec()).collect();
     // Kafka's tool sends empty records for blank lines at the end.

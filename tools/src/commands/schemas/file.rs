@@ -86,7 +86,7 @@ impl SchemaFile {
             return Err(Failure::new(format!("a schema has at most {SCHEMA_BYTES_MAX} bytes")));
         }
         // Only a line feed ends a comment in Protobuf. In IMPORT mode, other line ends would also change the GUID.
-        Ok(decode_text(&bytes).trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
+        Ok(decode_text(&bytes)?.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
     }
 
     fn detect_format(&self, text: &str) -> Option<Format> {

@@ -123,8 +123,9 @@ pub(super) fn read_yaml<T>(path: &Path, parse: Parse<T>) -> Result<T, Failure> {
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(Failure::new(format!("{name}: a workload or driver file has at most {FILE_BYTES_MAX} bytes")));
     }
+    let text = decode_text(&bytes).map_err(|error| Failure::from(error).during(&name))?;
     let mut notices = Vec::new();
-    let parsed = parse(&name, &decode_text(&bytes), &mut notices);
+    let parsed = parse(&name, &text, &mut notices);
     notices.iter().for_each(note);
     parsed.map_err(|error| Failure::new(error.to_string()))
 }
