@@ -33,19 +33,11 @@ def test_records_come_back_the_same(brokers, broker_kind, clients, size):
         assert_same(expected[middle:], client.consume(broker.address, "fetched", partition, start=middle))
 
 
-@pytest.mark.parametrize("path", ["copy", "sendfile"])
-def test_the_setting_of_the_way_is_accepted_with_a_notice(brokers, path):
-    broker = brokers.create("corelane-1", **{"corelane.fetch.path": path}).start()
-    broker.stop()
-    assert "corelane.fetch.path" in broker.log_path.read_text()
-
-
-@pytest.mark.parametrize("path", [None, "copy", "sendfile"])
 @pytest.mark.only_on("corelane-1", reason="told on one shard only: between shards, wake-ups count as writes too")
-def test_the_size_alone_decides_the_way(brokers, broker_kind, clients, path):
+def test_the_size_alone_decides_the_way(brokers, broker_kind, clients):
     calls = {}
     for count in (100, 20_000):
-        broker = brokers.create(broker_kind, **({"corelane.fetch.path": path} if path else {})).start()
+        broker = brokers.create(broker_kind).start()
         create_topic(broker, "fetched")
         clients["confluent-kafka"].produce(broker.address, "fetched", numbered(count, step_ms=1))
         with Connection(broker.address) as connection:

@@ -21,7 +21,7 @@ def zeros_behind(broker, topic) -> int:
     return len(log) - len(log.rstrip(b"\0"))
 
 
-@pytest.mark.parametrize("engine", ["auto", "journal", "inline", "ring", "direct"])
+@pytest.mark.parametrize("engine", ["auto", "journal", "inline", "direct"])
 def test_the_way_is_the_one_asked_for(brokers, broker_kind, clients, engine):
     if broker_kind == "kafka":
         pytest.skip("the setting is Corelane's own")
@@ -38,8 +38,6 @@ def test_the_way_is_the_one_asked_for(brokers, broker_kind, clients, engine):
     assert (zeros_behind(broker, "strict") >= BLOCK_BYTES) == (engine == "direct")
     broker.stop()
     assert zeros_behind(broker, "strict") < BLOCK_BYTES, "a clean stop leaves none"
-    # `ring` acts as `inline`, and the start says so.
-    assert ("corelane.append.engine" in broker.log_path.read_text()) == (engine == "ring")
 
 
 @pytest.mark.only_on("corelane-1", reason="told on one shard; Apache Kafka puts no zeros ahead")

@@ -87,7 +87,7 @@ def stopped(module_brokers, broker_kind, clients):
     create_topic(broker, "empty")
 
     broker.kill()
-    start("ring")
+    start("inline")
     transact(40, False, True, None)
     write("shapes", numbered(100, partitions=2), idempotent=True)
     write("strict", numbered(100))

@@ -542,17 +542,9 @@ impl Reader {
         config
     }
 
-    fn append_engine(&mut self) -> AppendEngine {
-        const NAME: &str = "corelane.append.engine";
-        match self.text(NAME) {
+    fn append_engine(&self) -> AppendEngine {
+        match self.text("corelane.append.engine") {
             "inline" => AppendEngine::Inline,
-            "ring" => {
-                self.notice(
-                    NAME,
-                    format!("{NAME}=ring acts as inline: the ring engine was removed; remove the setting"),
-                );
-                AppendEngine::Inline
-            }
             "journal" => AppendEngine::Journal,
             "direct" => AppendEngine::Direct,
             _ => AppendEngine::Auto,

@@ -45,7 +45,6 @@ const JAVA_TLS: &str = "it chooses a part of Java";
 const ONE_SEARCH: &str = "the number of partitions in one response is fixed";
 const EARLY_LISTENERS: &str = "all listeners accept connections together, after recovery";
 const UNSTABLE: &str = "there are no unstable versions to enable";
-const FETCH_PATH: &str = "the broker always chooses between sendfile and copying by itself";
 
 /// Every broker configuration, sorted by name.
 pub static BROKER: &[Definition] = &[
@@ -119,7 +118,7 @@ pub static BROKER: &[Definition] = &[
     int("controller.socket.timeout.ms").default("30000").idle(SINGLE_NODE).idle_in_cluster(FIXED),
     list("cordoned.log.dirs").default("").per_broker().acts(),
     string("corelane.admin.address").default("").acts(),
-    string("corelane.append.engine").default("auto").one_of(&["auto", "inline", "ring", "direct", "journal"]).acts(),
+    string("corelane.append.engine").default("auto").one_of(&["auto", "inline", "direct", "journal"]).acts(),
     int("corelane.broker.max.producers").at_least(1_000).cluster_wide().acts(),
     boolean("corelane.connections.move").default("true").acts(),
     string("corelane.console.address").default("").acts(),
@@ -129,7 +128,6 @@ pub static BROKER: &[Definition] = &[
     int("corelane.coordinator.limit.percent").default("100").between(100, 100_000).cluster_wide().acts(),
     list("corelane.core.direct.listeners").default("").acts(),
     boolean("corelane.fast.failover.enable").default("true").idle(SINGLE_NODE).acts_in_cluster().of_controllers(Acts),
-    string("corelane.fetch.path").default("auto").one_of(&["auto", "copy", "sendfile"]).idle(FETCH_PATH),
     string("corelane.io.engine").default("auto").one_of(&["auto", "io_uring", "epoll"]).acts(),
     int("corelane.journal.bytes").default("67108864").between(65_536, 1_073_741_824).acts(),
     long("corelane.log.dir.min.free.bytes").default("-1").at_least(-1).cluster_wide().acts(),

@@ -28,7 +28,7 @@ fn overrides(pairs: &[(&str, &str)]) -> TopicOverrides {
 
 #[test]
 fn every_row_is_in_order_and_its_default_is_valid() {
-    for (table, rows) in [(TOPIC, 38), (GROUP, 27 + 5), (CLIENT_METRICS, 3), (BROKER, 379 + 35)] {
+    for (table, rows) in [(TOPIC, 38), (GROUP, 27 + 5), (CLIENT_METRICS, 3), (BROKER, 379 + 34)] {
         assert_eq!(table.len(), rows);
         assert!(table.windows(2).all(|pair| pair[0].name < pair[1].name));
         for row in table {
@@ -255,12 +255,7 @@ fn a_name_that_can_do_nothing_here_is_accepted_and_named_with_the_reason() {
 }
 
 #[test]
-fn the_ring_engine_acts_as_inline_with_a_notice() {
-    let (config, notices) = broker("corelane.append.engine=ring");
-    assert_eq!(config.append_engine, AppendEngine::Inline);
-    let expected = "corelane.append.engine=ring acts as inline: the ring engine was removed; remove the setting";
-    assert_eq!(notices, [format!("server.properties:1: {expected}")]);
-
+fn each_append_engine_can_be_chosen() {
     for (value, engine) in [
         ("auto", AppendEngine::Auto),
         ("inline", AppendEngine::Inline),
@@ -270,17 +265,6 @@ fn the_ring_engine_acts_as_inline_with_a_notice() {
         let (config, notices) = broker(&format!("corelane.append.engine={value}"));
         assert_eq!((config.append_engine, notices.len()), (engine, 0), "{value}");
     }
-}
-
-#[test]
-fn the_fetch_path_is_accepted_with_a_notice() {
-    let expected =
-        "corelane.fetch.path has no effect: the broker always chooses between sendfile and copying by itself";
-    for value in ["auto", "copy", "sendfile"] {
-        let (_, notices) = broker(&format!("corelane.fetch.path={value}"));
-        assert_eq!(notices, [format!("server.properties:1: {expected}")], "{value}");
-    }
-    assert_eq!(errors_of("corelane.fetch.path=splice").len(), 1);
 }
 
 #[test]
