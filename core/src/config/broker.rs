@@ -450,13 +450,6 @@ impl Reader {
         self.notices.push(Notice { location, message });
     }
 
-    /// Drops a setting with a notice, so that its default applies.
-    pub(super) fn ignore(&mut self, name: &str, reason: &str) {
-        if let Some((_, location)) = self.set.remove(name) {
-            self.notices.push(Notice { location, message: format!("{name} has no effect: {reason}") });
-        }
-    }
-
     /// Checks the rules that involve several settings, and derives the values.
     fn build(&mut self) -> BrokerConfig {
         let node_id = self.node_id();

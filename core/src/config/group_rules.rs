@@ -1,7 +1,6 @@
 //! The rules that involve several of a broker's settings for groups.
 //!
-//! Kafka does not start if one is broken. Earlier releases of Corelane ignored the settings of share and streams
-//! groups, and their files must still work. So conflicts among those settings get a notice, and the defaults apply.
+//! As in Kafka, a node does not start if one is broken.
 
 use super::broker::Reader;
 use super::definition::elements;
@@ -19,30 +18,21 @@ const ORDERED: [[&str; 2]; 4] = [
     ["group.streams.min.task.offset.interval.ms", "group.streams.task.offset.interval.ms"],
 ];
 
-/// The setting `name` breaks a rule because of the value of `other`.
+/// The setting `name` breaks a rule.
 struct Conflict {
     name: String,
-    other: String,
     rule: String,
 }
 
 impl Reader {
     pub(super) fn check_groups(&mut self) {
         self.check_protocols();
-        for Conflict { name, rule, .. } in self.timing_conflicts("consumer") {
+        for Conflict { name, rule } in self.group_conflicts() {
             self.fail(&name, rule);
-        }
-        // A default may conflict with a further setting. The defaults agree with each other, so this ends.
-        while let Some(Conflict { name, other, rule }) = self.share_or_streams_conflict() {
-            if self.set.contains_key(&name) {
-                self.ignore(&name, &format!("it {rule}"));
-            } else {
-                self.ignore(&other, &format!("{name} {rule}"));
-            }
         }
         let tags = "group.streams.rack.aware.assignment.tags";
         if let Err(rule) = check_value("streams.rack.aware.assignment.tags", self.text(tags)) {
-            self.ignore(tags, &format!("it {rule}"));
+            self.fail(tags, rule.to_string());
         }
     }
 
@@ -56,11 +46,11 @@ impl Reader {
         }
     }
 
-    fn share_or_streams_conflict(&self) -> Option<Conflict> {
-        let timing = ["share", "streams"].into_iter().flat_map(|kind| self.timing_conflicts(kind));
+    fn group_conflicts(&self) -> Vec<Conflict> {
+        let timing = ["consumer", "share", "streams"].into_iter().flat_map(|kind| self.timing_conflicts(kind));
         let delivery = DELIVERY.into_iter().filter_map(|setting| self.bounds_conflict("share", setting));
         let ordered = ORDERED.into_iter().filter_map(|[lower, upper]| self.conflict(lower, "at most", i64::le, upper));
-        timing.chain(delivery).chain(ordered).next()
+        timing.chain(delivery).chain(ordered).collect()
     }
 
     fn timing_conflicts(&self, kind: &str) -> Vec<Conflict> {
@@ -77,17 +67,14 @@ impl Reader {
         }
         (!(least..=most).contains(&value)).then(|| {
             let rule = format!("must be from {least} ({min}) to {most} ({max})");
-            Conflict { name, other: if value < least { min } else { max }, rule }
+            Conflict { name, rule }
         })
     }
 
     fn conflict(&self, name: &str, relation: &str, holds: fn(&i64, &i64) -> bool, other: &str) -> Option<Conflict> {
         let limit = self.number(other);
-        (!holds(&self.number(name), &limit)).then(|| Conflict {
-            name: name.to_owned(),
-            other: other.to_owned(),
-            rule: format!("must be {relation} {other}, which is {limit}"),
-        })
+        (!holds(&self.number(name), &limit))
+            .then(|| Conflict { name: name.to_owned(), rule: format!("must be {relation} {other}, which is {limit}") })
     }
 }
 
@@ -96,25 +83,24 @@ mod tests {
     use crate::config::{BrokerConfig, parse_properties};
 
     #[test]
-    fn conflicting_settings_of_share_and_streams_groups_get_a_notice_and_their_defaults() {
-        for text in [
-            "group.share.session.timeout.ms=10000",
-            "group.share.record.lock.duration.ms=2000",
-            "group.share.max.share.sessions=10",
-            "group.share.min.heartbeat.interval.ms=6000",
-            "group.share.min.session.timeout.ms=70000\ngroup.share.session.timeout.ms=80000",
-            "group.streams.max.heartbeat.interval.ms=100",
-            "group.streams.num.standby.replicas=3",
-            "group.streams.rack.aware.assignment.tags=${env:TAGS}",
-            "errors.deadletterqueue.topic.name.prefix=${env:PREFIX}",
+    fn conflicting_settings_of_share_and_streams_groups_are_refused() {
+        for (text, expected) in [
+            ("group.share.session.timeout.ms=10000", "group.share.session.timeout.ms: must be from 45000 "),
+            ("group.share.record.lock.duration.ms=2000", "group.share.record.lock.duration.ms: must be from 15000 "),
+            ("group.share.max.share.sessions=10", "must be at most group.share.max.share.sessions, which is 10"),
+            ("group.share.min.heartbeat.interval.ms=6000", "from 6000 (group.share.min.heartbeat.interval.ms)"),
+            (
+                "group.streams.max.heartbeat.interval.ms=100",
+                "group.streams.max.heartbeat.interval.ms: must be at least",
+            ),
+            ("group.streams.num.standby.replicas=3", "group.streams.num.standby.replicas: must be at most"),
+            ("group.streams.rack.aware.assignment.tags=a,a", "group.streams.rack.aware.assignment.tags: "),
+            ("group.streams.rack.aware.assignment.tags=${env:TAGS}", "group.streams.rack.aware.assignment.tags: "),
+            ("errors.deadletterqueue.topic.name.prefix=${env:PREFIX}", "errors.deadletterqueue.topic.name.prefix: "),
         ] {
             let settings = parse_properties("f", &format!("config.providers=env\n{text}")).unwrap();
-            let (config, notices) = BrokerConfig::from_settings(&settings).unwrap();
-            for setting in &settings[1..] {
-                assert_eq!(config.set(&setting.name), None, "{text}");
-                let wanted = format!("{} has no effect: ", setting.name);
-                assert!(notices.iter().any(|notice| notice.message.starts_with(&wanted)), "{text}: {notices:?}");
-            }
+            let Err(errors) = BrokerConfig::from_settings(&settings) else { panic!("{text} is accepted") };
+            assert!(errors.len() == 1 && errors[0].message.contains(expected), "{text}: {errors:?}");
         }
     }
 }

@@ -6,9 +6,6 @@ use super::broker::{ConfigError, Reader};
 use super::properties::{Setting, SettingSource};
 use super::resolution::may_be_secret;
 
-/// Earlier releases started with any value of these settings.
-const TOLERANT: [&str; 2] = ["group.streams.", "errors.deadletterqueue."];
-
 impl Reader {
     /// Records whether the latest value of a setting has or had placeholders.
     pub(super) fn note_resolution(&mut self, setting: &Setting) {
@@ -24,17 +21,14 @@ impl Reader {
 
     /// Drops the settings with placeholders. That is an error unless a notice says that the setting has no effect, so
     /// no list of settings has to be complete.
-    pub(super) fn without_unresolved(&mut self, settings: &[Setting]) -> Result<Vec<Setting>, Vec<ConfigError>> {
+    pub(super) fn without_unresolved(&self, settings: &[Setting]) -> Result<Vec<Setting>, Vec<ConfigError>> {
         let mut errors = Vec::new();
-        for (name, (why, location)) in self.unresolved.clone() {
-            if TOLERANT.iter().any(|prefix| name.starts_with(prefix)) {
-                self.ignore(&name, &why);
-            }
+        for (name, (why, location)) in &self.unresolved {
             let idle = format!("{name} has no effect: ");
             // `host.name` has no effect, and still must not be ignored.
             let is_refused = self.errors.iter().any(|error| error.message.starts_with(&format!("{name}: ")));
             if is_refused || !self.notices.iter().any(|notice| notice.message.starts_with(&idle)) {
-                errors.push(ConfigError::new(location, format!("{name}: {why}")));
+                errors.push(ConfigError::new(location.clone(), format!("{name}: {why}")));
             }
         }
         let others = settings.iter().filter(|setting| !self.unresolved.contains_key(&setting.name));
