@@ -35,8 +35,6 @@ pub enum InvalidCordon {
         "only broker {0} can check new paths in its cordoned.log.dirs; send the request to that broker while it runs"
     )]
     Unchecked(NodeId),
-    #[error("broker {0} runs an earlier release, which ignores cordoned.log.dirs; upgrade it first")]
-    OldBroker(NodeId),
 }
 
 impl BrokerConfig {
@@ -72,13 +70,12 @@ pub(super) fn check_cordons(value: &str, log_dirs: &[String]) -> Result<(), Inva
     }
 }
 
-/// Checks that the controllers would hear of a cordon. `other` is its broker, if that is another node of ours.
-pub(super) fn check_support(image: &MetadataImage, other: Option<NodeId>) -> Result<(), InvalidCordon> {
+/// Checks that the controllers would hear of a cordon.
+pub(super) fn check_support(image: &MetadataImage) -> Result<(), InvalidCordon> {
     if (1..VERSION_WITH_CORDONS).contains(&image.feature_level(METADATA_VERSION)) {
         return Err(InvalidCordon::OldMetadata);
     }
-    // Both came with the same release.
-    other.filter(|id| !image.knows_operations(*id)).map_or(Ok(()), |id| Err(InvalidCordon::OldBroker(id)))
+    Ok(())
 }
 
 /// Checks cordons that their own broker has not seen.

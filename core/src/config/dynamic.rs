@@ -119,7 +119,7 @@ pub fn validate_node_config(
     let id = if node.starts_with("00") || node.starts_with(['+', '-']) { None } else { node.parse().ok() };
     let other = id.map(NodeId).filter(|id| *id != own.node_id);
     if name == CORDONS_SETTING && !value.trim().is_empty() {
-        disks::check_support(image, other.filter(|id| runs_corelane(image, *id)))?;
+        disks::check_support(image)?;
     }
     match (validate_broker_config(own, name, value, node.is_empty()), other) {
         // The bounds and the directories are in the other node's file.
