@@ -11,6 +11,7 @@ from cluster.test_forming import corelane
 from directory.test_released import GROUPS, RELEASED, groups, records, transactional_ids
 from harness.broker import RELEASED_PORTS, Broker, Corelane
 from harness.released import RELEASES
+from harness.stored_settings import check_and_delete_settings, store_settings
 from harness.waiting import until
 
 TRANSACTIONAL_IDS = {"copier-1": 2002, "copier-2": 2, "etl.nightly": 2004, "payments": 1001, "t": 2003, "zz-top": 2005}
@@ -68,8 +69,10 @@ def assert_whole(nodes):
 
 
 def test_a_released_cluster_opens_whole(nodes):
+    store_settings(*(node.directory for node in nodes))
     start(nodes)
     assert_whole(nodes)
+    check_and_delete_settings(nodes[0].address, nodes[0].directory)
 
 
 @pytest.mark.full_only

@@ -5,6 +5,7 @@ import tarfile
 
 from directory.test_released import RELEASED
 from harness.broker import Corelane
+from harness.stored_settings import check_and_delete_settings, store_settings
 from tiered.logs import LOCAL_START, Log, tiered_settings
 
 # In 12 transactions. The second of every four was aborted.
@@ -23,8 +24,11 @@ def test_a_released_tiered_topic_opens_whole(brokers, tmp_path):
     data = tmp_path / "released" / "data"
     settings = {"log.dirs": f"{data / 'a'},{data / 'b'}", "log.retention.ms": -1}
     broker = brokers.create("corelane-2", **tiered_settings(data / "store") | settings)
+    store_settings(data / "a")
     for end in (broker.kill, broker.stop):
         broker.start()
+        if end == broker.stop:
+            check_and_delete_settings(broker.address, data / "a")
         assert Log(broker, "history", 0).offset(LOCAL_START) > 0
         assert numbers(broker) == list(NUMBERS)
         assert numbers(broker, "--isolation-level", "read_committed") == COMMITTED

@@ -1,0 +1,30 @@
+"""A setting that a file may no longer have does not stop a start when the metadata log has it.
+
+Format versions 3 and 5 are checked in cluster/test_released_cluster.py and tiered/test_released_store.py.
+"""
+
+import pytest
+
+from directory.test_released import released
+from harness.stored_settings import check_and_delete_settings, store_settings
+from start.test_log_directories import refusal
+
+ASKS_KAFKA = False
+
+
+@pytest.mark.parametrize("archive", ["6f66891", "f55f2ce", "fd7462c5-journal"], ids=["format 1", "format 2", "format 4"])
+def test_outdated_settings_open_and_can_be_deleted(brokers, archive):
+    broker = released(brokers, "corelane-2", archive)
+    store_settings(broker.directory)
+    check_and_delete_settings(broker.start().address, broker.directory)
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "error"),
+    [
+        ("corelane.append.engine", "ring", "corelane.append.engine=ring: must be "),
+        ("group.share.session.timeout.ms", 10_000, "group.share.session.timeout.ms: must be from 45000 "),
+    ],
+)
+def test_a_start_refuses_them_among_its_own_settings(brokers, name, value, error):
+    assert error in refusal(brokers.create("corelane-1", **{name: value}))
