@@ -2,6 +2,7 @@
 
 mod assignments;
 mod comments;
+mod commits;
 mod dependencies;
 mod documents;
 mod layers;
