@@ -186,7 +186,7 @@ impl Schema {
         matches!(&self.parsed, Parsed::Protobuf(schema) if schema.has_message_after_map())
     }
 
-    /// The text with `map<K, V>` that earlier releases stored, if the canonical text spells out map entries.
+    /// The text with `map<K, V>` that an old schemas topic may hold, if the canonical text spells out map entries.
     pub fn former_canonical(&self) -> Option<String> {
         let Parsed::Protobuf(schema) = &self.parsed else { return None };
         schema.folded()

@@ -280,7 +280,7 @@ impl Definition {
     }
 
     /// Checks a value that a client sets at run time. In addition to [`check`](Self::check), it rejects an empty
-    /// element in a list of words, as Kafka does. Older versions of this broker stored such values.
+    /// element in a list of words, as Kafka does. An old metadata log may hold such values.
     ///
     /// # Errors
     /// The value has the wrong type, is out of range, or has an empty element.

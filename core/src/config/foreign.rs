@@ -1,4 +1,4 @@
-//! Names that appear in users' files but are not Kafka 4 broker settings: settings of older releases, of clients and of
+//! Names that appear in users' files but are not Kafka 4 broker settings: settings of Kafka 3, of clients and of
 //! other vendors, and typos. Kafka ignores them; so do we, with a notice.
 
 use super::broker_table::{BROKER, ZOOKEEPER};

@@ -1,6 +1,6 @@
 //! The group settings for order by key, back-off and delay, and the nodes that would ignore them.
 //!
-//! Kafka and older releases deliver without them. Kafka also leaves them out of its snapshots of the metadata.
+//! Kafka delivers without them, and leaves them out of its snapshots of the metadata.
 
 use super::definition::find;
 use super::group_table::{GROUP, GroupOverrides};
@@ -73,7 +73,7 @@ pub fn is_aware(image: &MetadataImage, id: NodeId) -> bool {
 }
 
 /// The brokers other than `own` that ignore a setting in use, and that setting. Only a controller without [`FEATURE`]
-/// admits them. The registration of `own` may still be that of an earlier program.
+/// admits them. The registration of `own` may still date from its last run.
 #[must_use]
 pub fn ignored(image: &MetadataImage, own: NodeId) -> Option<(Vec<NodeId>, String)> {
     let mut brokers = unaware_brokers(image);

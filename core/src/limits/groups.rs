@@ -35,8 +35,8 @@ pub const GROUP_OFFSETS_MAX: usize = 256 * 1024;
 /// Bytes of groups, members, subscriptions, assignments and offsets that one coordinator holds.
 pub const GROUP_STATE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// A coordinator gives up loading at this multiple of [`GROUP_STATE_BYTES_MAX`]. Its log may have been written by an
-/// earlier release, or by Kafka, which has no such bound.
+/// A coordinator gives up loading at this multiple of [`GROUP_STATE_BYTES_MAX`]. Its log may have been written
+/// under a higher limit, or by Kafka, which has no such bound.
 pub const GROUP_LOAD_FACTOR: usize = 4;
 
 /// Bytes of a client's name or address that a group keeps. They must fit into a record and into responses to other

@@ -122,7 +122,7 @@ fn change_entries(image: &mut MetadataImage, record: &MetadataRecord) -> Result<
         MetadataRecord::RegisterController(controller) => {
             image.controllers.insert_cow(controller.controller_id, Arc::new(kept_controller(controller)));
         }
-        // The id may be unknown, because the snapshots of earlier releases left controllers out.
+        // The id may be unknown, because snapshots of old format versions leave controllers out.
         MetadataRecord::UnregisterController(gone) => drop(image.controllers.remove_cow(&gone.controller_id)),
         MetadataRecord::ZkMigrationState(_) | MetadataRecord::NoOp(_) => {}
         MetadataRecord::BeginTransaction(_) => {

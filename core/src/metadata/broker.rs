@@ -10,7 +10,7 @@ use crate::base::ProducerId;
 pub const METADATA_VERSION: &str = "metadata.version";
 
 /// The `metadata.version` of a new single node: 4.3-IV0. Lower levels lack records that it writes. With a higher one,
-/// Kafka 4.3 and earlier releases of Corelane could not open the directory.
+/// Kafka 4.3 could not open the directory.
 pub const METADATA_VERSION_LEVEL: i16 = 30;
 
 /// From this `metadata.version` on, 4.4-IV1, the host of an ACL may be a range of addresses.

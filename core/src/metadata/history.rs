@@ -1,7 +1,7 @@
 //! The history id, which tells two clusters with the same cluster id apart (decision 0063).
 //!
 //! The first controller of this program that becomes active chooses it, and it never changes. It is a setting of
-//! broker -1: Kafka and older releases keep that in their snapshots, and no client can read, change or delete it.
+//! broker -1: Kafka and d5c024a7 keep that in their snapshots, and no client can read, change or delete it.
 
 use super::image::{ConfigResource, ConfigResourceKind, MetadataImage};
 use super::records::MetadataRecord;
@@ -14,7 +14,7 @@ fn no_broker() -> ConfigResource {
 }
 
 impl MetadataImage {
-    /// `None` while only Kafka or an older release has been the active controller.
+    /// `None` while only Kafka, or Corelane up to d5c024a7, has been the active controller.
     #[must_use]
     pub fn history_id(&self) -> Option<&str> {
         self.config(&no_broker())?.get(SETTING).map(String::as_str)

@@ -1,6 +1,6 @@
 //! The states of nodes, and the operations that the controller carries out.
 //!
-//! They are settings of all brokers, so Kafka and older releases keep them unread, and any other broker shows them.
+//! They are settings of all brokers, so Kafka keeps them unread, and any other broker shows them.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;

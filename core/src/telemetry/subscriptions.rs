@@ -173,7 +173,7 @@ impl ClientPattern {
     }
 
     pub(super) fn matches(&self, client: &TelemetryClient) -> bool {
-        // Kafka and earlier releases store patterns beyond the limits of requests.
+        // Patterns from Kafka or from an old metadata log may exceed the limits of requests.
         let compile = || JavaPattern::of_setting(&self.text, CLIENT_PATTERN_BYTES_MAX).ok();
         self.compiled.get_or_init(compile).as_ref().is_some_and(|it| it.matches(&self.label.of(client)) == Ok(true))
     }

@@ -140,8 +140,8 @@ pub(crate) struct SchemaValue {
     pub(crate) schema: String,
     #[serde(default)]
     pub(crate) deleted: bool,
-    /// Ours alone: a Protobuf text with a message after a map, whose clients count no implied map entries. Earlier
-    /// releases stored the same text for clients that count them.
+    /// Ours alone: a Protobuf text with a message after a map, whose clients count no implied map entries. Old
+    /// records have the same text for clients that count them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) map_entries_last: bool,
     /// The timestamp of its record.
@@ -194,12 +194,12 @@ impl SchemaValue {
         self.guid_with(&self.contract_bytes())
     }
 
-    /// Earlier releases hashed the JSON of metadata and rules. Headers of records may still hold such a GUID.
+    /// The GUID that hashes the JSON of metadata and rules. Headers of stored records may still hold it.
     pub(crate) fn former_guid(&self) -> Option<Guid> {
         self.contract().next().map(|_| self.guid_with(self.contract().collect::<String>().as_bytes()))
     }
 
-    /// Puts the GUID into the record if an earlier release would compute another one.
+    /// Puts the GUID into a new record that would otherwise also have a [former one](Self::former_guid).
     pub(crate) fn with_md5(self) -> Self {
         Self { md5: self.former_guid().map(|_| BASE64.encode(self.guid())), ..self }
     }

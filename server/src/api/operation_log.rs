@@ -1,7 +1,7 @@
 //! Logs the user who has started, changed or cancelled an operation.
 //!
 //! The node that decides writes the line. In an Envelope, the peer is the client of the broker that has forwarded it.
-//! That broker logs changes of settings too, because its controller may be Kafka or an older release.
+//! That broker logs changes of settings too, because its controller may be Kafka.
 
 use std::fmt;
 

@@ -100,7 +100,7 @@ pub(crate) fn complete<'a>(config: &'a BrokerConfig, mut topic: NewTopic<'a>) ->
     topic
 }
 
-/// Repairs an internal topic that an earlier release created like an ordinary one, because a client had named it before
+/// Repairs an internal topic that format version 1 stores like an ordinary one, because a client had named it before
 /// there was a group or a transaction. Retention would delete the state in it. Its records are moved to their
 /// partitions afterwards ([`crate::coordination::relocation`]).
 pub(crate) fn mend(

@@ -37,7 +37,7 @@ pub(crate) async fn next_catalog<S: ShardSys>(
     Arc::new(catalog)
 }
 
-/// Warns of settings for this node that Kafka or an earlier release has stored, and that act only in its file.
+/// Warns of stored settings for this node that act only in its file. Kafka and old metadata logs have such settings.
 fn warn_of_ignored_broker_settings(broker: &BrokerConfig, image: &MetadataImage, delta: &MetadataDelta) {
     for resource in [broker.node_id.to_string(), String::new()].map(broker_resource) {
         let Some(settings) = image.config(&resource).filter(|_| delta.configs.contains(&resource)) else { continue };

@@ -1,7 +1,7 @@
 //! The queries of one broker for the counters of another, for its clock, and for the timestamps of its records.
 //!
 //! Kafka's protocol has no request for these. A query is a DescribeConfigs for the other broker, with keys that are no
-//! settings, so Apache Kafka and older releases answer without a row. The value of a row is a list of decimal numbers.
+//! settings, so Apache Kafka answers without a row. The value of a row is a list of decimal numbers.
 //! A long list continues in further rows of the same name, and rows with unknown names are ignored.
 
 use std::collections::BTreeMap;
@@ -96,7 +96,7 @@ pub struct PeerLoad {
     pub produce_times: Histogram<u64>,
     pub traffic: Throughput,
     pub topics: BTreeMap<TopicId, Throughput>,
-    /// These two cover only the last seconds. An older release leaves them empty.
+    /// These two cover only the last seconds.
     pub shard_times: Vec<ShardTime>,
     pub clients: ClientShares,
 }

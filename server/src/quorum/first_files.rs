@@ -33,8 +33,8 @@ fn first_snapshot_name() -> String {
 
 /// Writes the first snapshot with the voters, and `bootstrap.checkpoint` unless it exists.
 ///
-/// Kafka 4.4 formats its records into the first snapshot. They move to `bootstrap.checkpoint`, where Kafka 4.3 and
-/// earlier releases of Corelane expect them, before that snapshot is replaced. Otherwise the voters come first, so that
+/// Kafka 4.4 formats its records into the first snapshot. They move to `bootstrap.checkpoint`, where Kafka 4.3
+/// expects them, before that snapshot is replaced. Otherwise the voters come first, so that
 /// a crash leaves nothing that looks like `--no-initial-controllers`.
 pub(super) async fn write<S: ShardSys>(
     shard: &Shard<S>,

@@ -314,7 +314,7 @@ impl<S: ShardSys> Services<S> {
     }
 }
 
-/// An older controller admits older brokers without a word, so every other node tells of them.
+/// Kafka's controller admits brokers that ignore the settings of queues, so every other node warns of them.
 fn warn_of_ignored_queues(before: &Catalog, now: &Catalog) {
     if !Arc::ptr_eq(&before.image.brokers, &now.image.brokers)
         && queues::unaware_brokers(&before.image) != queues::unaware_brokers(&now.image)

@@ -69,7 +69,7 @@ pub(crate) fn first_failure<S: ShardSys>(shard: &Shard<S>) -> Option<String> {
     }
 }
 
-/// This broker ignores these settings, but Kafka and older releases do not. Kafka creates the topic without
+/// This broker ignores these settings, but Kafka and d5c024a7 do not. Kafka creates the topic without
 /// `retention.bytes`, so a broker's default can apply.
 fn is_metadata_expiring(catalog: &Catalog) -> bool {
     let Some(topic) = catalog.topic_by_name(METADATA_TOPIC) else { return false };

@@ -160,7 +160,7 @@ impl<S: ShardSys> Shares<S> {
         if summary.is_epoch_exact {
             return end_of_epoch(log, stored);
         }
-        // The stored epoch may be too low. Kafka and earlier releases store 0 at a reset, and a Kafka leader goes on in
+        // The stored epoch may be too low. Kafka and old formats store 0 at a reset, and a Kafka leader goes on in
         // its old epoch after a reassignment. So only epochs without such brokers count as later than the state.
         self.note_brokers(image);
         let last = if stored > LeaderEpoch(0) && image.brokers.len() <= 1 {

@@ -1,8 +1,8 @@
 //! Finds a node's metadata log. A second log would know no topics, and the node would rename its partitions
 //! to `-stray`.
 //!
-//! Earlier releases ignored `metadata.log.dir` on a single node. Such a log stays in the first of `log.dirs`, because
-//! the id of that directory is part of the voter's identity.
+//! Up to format version 4, a single node has its log in the first of `log.dirs`, whatever `metadata.log.dir` says. It
+//! stays there, because the id of that directory is part of the voter's identity.
 
 use std::fs;
 use std::path::Path;
@@ -36,8 +36,8 @@ pub(super) fn locate(config: &mut BrokerConfig, settings: &[Setting]) -> Result<
         check_new(config)?;
     } else if config.controller.is_some() && is_separate && has_log(&named) && has_log(first) {
         return Err(Failure::new(format!("{named} and {first} both have a metadata log")).remedy(format!(
-            "Move the outdated {METADATA_TOPIC_NAME}-0 out of its directory. Earlier releases used the one in {first} on \
-             a single node, and the one in {named} in a cluster."
+            "Move the outdated {METADATA_TOPIC_NAME}-0 out of its directory. The one in {first} is from this node's \
+             time as a single node, and the one in {named} from its time in a cluster."
         )));
     }
     let setting = settings.iter().rfind(|setting| setting.name == NAME).filter(|_| is_in_old_place);

@@ -26,7 +26,7 @@ pub fn activation_records(
     config: &BrokerConfig,
 ) -> Vec<MetadataRecord> {
     if image.feature_level(METADATA_VERSION) > 0 {
-        // This node may have been active with an older program. Its new registration would hide that.
+        // This node may have been active with Kafka, or before an upgrade. Its new registration would hide that.
         return Vec::from_iter(diverged::expiry(image));
     }
     let mut records = formatted.and_then(chosen_levels).unwrap_or_else(default_levels);

@@ -2,7 +2,7 @@
 //! acknowledgements. Clients drop those once they know of the next leader. Order never depends on a drain.
 //!
 //! The controller cannot call brokers, so they poll it while any group has order. A poll is an empty
-//! [report of logs](super::log_reports), which an older controller answers without a round.
+//! [report of logs](super::log_reports).
 
 use corelane_core::base::{BrokerEpoch, Monotonic, NodeId};
 use corelane_core::config::queues::has_order;

@@ -1,6 +1,6 @@
 //! Refuses a change that grows a kind of metadata beyond its total.
 //!
-//! Only growth is refused. So a cluster that is above a limit, as an earlier release or Kafka may have left it, can
+//! Only growth is refused. So a cluster that is above a limit, as Kafka or a higher limit may have left it, can
 //! still delete, shrink and renew.
 
 use corelane_core::config::BrokerConfig;

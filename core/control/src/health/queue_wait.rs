@@ -2,7 +2,7 @@
 //!
 //! A DescribeConfigs request for one group names a setting `corelane.share.wait:TOPIC:PARTITION` for each partition.
 //! The value is JSON, or null if the leader knows of no wait. A broker leaves out the partitions that it does not lead.
-//! Apache Kafka and older nodes leave out all.
+//! Apache Kafka leaves out all.
 
 use corelane_core::base::{Monotonic, PartitionIndex};
 use corelane_core::limits::SHARE_WAIT_TEXT_BYTES_MAX;

@@ -107,7 +107,7 @@ json_struct! {
 }
 
 impl NodeReport {
-    /// Reads the answer to [`request`](super::request). Kafka and older nodes give no report.
+    /// Reads the answer to [`request`](super::request). Kafka gives no report.
     #[must_use]
     pub fn of(response: &DescribeConfigsResponse) -> Option<Self> {
         let row = response.results.first()?.configs.iter().rfind(|row| *row.name == *REPORT_KEY)?;

@@ -1,6 +1,6 @@
 //! Keeps apart the replicas of two clusters that have the same cluster id.
 //!
-//! A replica names its committed history id in the client id of its requests, which Kafka and older releases ignore.
+//! A replica names its committed history id in the client id of its requests, which Kafka and d5c024a7 ignore.
 //! The receiver refuses a request only if both have such an id, and the two differ. Neither then learns the other's
 //! epoch or records.
 

@@ -140,7 +140,7 @@ impl Replica {
         let series = self.other_quorum.announcements.filter(|(_, last)| self.now <= last.plus_ms(timeout_ms));
         let first = series.map_or(self.now, |(first, _)| first);
         self.other_quorum.announcements = Some((first, self.now));
-        // Only the skipped epochs show a recovery by an earlier release.
+        // An old directory may have no record of its recovery. Only the skipped epochs show it then.
         let is_before_recovery = self.state.epoch.0.saturating_sub(epoch.0) > RECOVERY_EPOCHS / 2;
         !is_before_recovery && self.now >= first.plus_ms(OTHER_LEADER_FETCH_TIMEOUTS * timeout_ms)
     }

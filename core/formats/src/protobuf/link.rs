@@ -30,7 +30,7 @@ pub(super) fn link(file: &FileDescriptorProto, imports: &[FileDescriptorProto]) 
     Ok(linked)
 }
 
-/// Applies only to new schemas, because earlier releases stored larger ones.
+/// Applies only to new schemas, because a schemas topic may already hold larger ones.
 pub(super) fn check_scopes(file: &FileDescriptorProto, imports: &[FileDescriptorProto]) -> Result<()> {
     ensure!(
         imports.iter().chain([file]).map(scope_bytes).sum::<usize>() <= PROTOBUF_SCOPE_BYTES_MAX,

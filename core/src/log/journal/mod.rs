@@ -40,7 +40,7 @@ pub fn is_file_name(name: &str) -> bool {
 
 /// Binds entries to the files of a log. They are replayed only while its folder has an empty file of this name.
 ///
-/// To Kafka and to earlier releases the file is the leftover of a cleaning. They remove it before they write to the
+/// To Kafka the file is the leftover of a cleaning. Kafka removes it before it writes to the
 /// log. Its number is above every offset, so it does not affect the swap of a real cleaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Token(i64);
@@ -57,7 +57,7 @@ impl Token {
         Self(Self::FIRST + i64::from(shard) * Self::PER_SHARD + random.cast_signed().rem_euclid(Self::PER_SHARD))
     }
 
-    /// The shard whose journal must exist. Earlier releases draw their tokens from 9 × 10¹⁸ on, and those name none.
+    /// The shard whose journal must exist. The tokens of format version 4 begin at 9 × 10¹⁸, and name none.
     #[must_use]
     pub fn shard(self) -> Option<ShardId> {
         u16::try_from(self.0.checked_sub(Self::FIRST)?.div_euclid(Self::PER_SHARD)).ok().map(ShardId)

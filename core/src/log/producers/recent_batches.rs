@@ -1,7 +1,7 @@
 //! The file with the batches that Kafka's producer snapshot omits: all but the last one of each producer.
 //!
-//! A clean stop writes it, so that the next start need not search the log for them. Kafka and earlier releases leave
-//! the file in place while they change the log. So its checksum also covers the state that it belongs to.
+//! A clean stop writes it, so that the next start need not search the log for them. Kafka leaves
+//! the file in place while it changes the log. So its checksum also covers the state that it belongs to.
 
 use bytes::{Buf as _, BufMut, Bytes};
 
@@ -20,7 +20,7 @@ impl ProducerStates {
     pub fn to_recent_batches(&self, end: Offset, epochs: &LeaderEpochs) -> Bytes {
         let mut file = Vec::new();
         for (id, entry) in &self.entries {
-            // The earlier records go as a sixth batch, which earlier releases skip.
+            // The earlier records go as a sixth batch, which d5c024a7 skips after a downgrade.
             let earlier = entry.batches.first().filter(|_| entry.earlier_records > 0).map(|oldest| StoredBatch {
                 last_sequence: oldest.base_sequence().plus(i32::MAX),
                 last_offset: oldest.base_offset().plus(-1),

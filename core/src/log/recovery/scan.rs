@@ -326,7 +326,7 @@ impl SegmentScan {
             return false;
         }
         if self.good_end == FilePosition(0) {
-            // Earlier releases put a replicated batch into an empty segment however far ahead it was. A batch that was
+            // In an old log, a replicated batch may lie any distance ahead of its segment's start. A batch that was
             // made of a wrapper may begin below the segment's first offset.
             return header.base_offset() >= Offset(0) && last >= self.base_offset;
         }

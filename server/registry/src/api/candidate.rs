@@ -46,7 +46,7 @@ pub(super) struct Candidate {
     pub(super) schema: Result<Schema>,
     /// The text of the request, without a byte order mark.
     pub(super) sent: String,
-    /// The text that earlier releases stored instead, without the map entries that the client counts.
+    /// The text that an old schemas topic holds instead, without the map entries that the client counts.
     pub(super) former_text: Option<String>,
     /// As it would be stored, but without id and version.
     pub(super) value: SchemaValue,

@@ -115,7 +115,7 @@ impl Protection {
     /// Adds these to the record, and their losses to the notice.
     pub(crate) fn compare(&mut self, safeguards: Vec<Safeguard>) {
         for Safeguard { fact, holds, loss } in safeguards {
-            // Older releases take a record with nothing but safeguards for damaged.
+            // A record with nothing but safeguards would be read as corrupt.
             if holds && !self.facts.is_empty() {
                 self.facts.push(fact);
             } else if !holds && (self.had(&fact) || self.implies(&fact)) {
@@ -129,10 +129,10 @@ impl Protection {
 
     /// Refuses even the losses that the settings state, because a rolling restart carries a typo to every node.
     pub(crate) fn check_restart(&self, config: &BrokerConfig) -> Result<(), Failure> {
+        const IF_INTENDED: &str = "If that is intended, run `corelane cluster restart --allow-less-protection`.";
         if metadata_directory::is_moved(config) {
             let why = "metadata.log.dir has changed, so the protection of the last start is unknown";
-            return Err(Failure::new(why)
-                .remedy("If that is intended, run `corelane cluster restart --allow-less-protection`."));
+            return Err(Failure::new(why).remedy(IF_INTENDED));
         }
         let path = self.path.display();
         let why = match &self.notice {
@@ -140,10 +140,7 @@ impl Protection {
             None if self.last.is_empty() && self.path.exists() => format!("{path} is damaged, and may hide a loss"),
             None => return Ok(()),
         };
-        Err(Failure::new(why).remedy(format!(
-            "If that is intended, run `corelane cluster restart --allow-less-protection`. If the running release lacks \
-             that flag, remove {path}."
-        )))
+        Err(Failure::new(why).remedy(IF_INTENDED))
     }
 
     /// The node is ready, so it holds the directory's lock. A start that fails leaves the record as it was.
@@ -166,7 +163,7 @@ impl Protection {
         self.last.iter().any(|it| it == fact)
     }
 
-    /// Whether a safeguard follows from the recorded listeners. Older releases recorded no safeguards.
+    /// Whether a safeguard follows from the recorded listeners. Format version 4 records no safeguards.
     fn implies(&self, safeguard: &str) -> bool {
         let (guards, counts_loopback) = match safeguard {
             "safeguard all-authentication" => (&[Guard::Sasl, Guard::Certificates][..], true),

@@ -154,7 +154,7 @@ pub fn read(directory: &Path, stored: &[Setting], user: &[Setting]) -> Result<(B
             setting.value = directory.join(&setting.value).to_string_lossy().into_owned();
         }
     }
-    // Earlier releases stored no suites for the internal listeners, and the node's key cannot serve those for RSA.
+    // Format version 3 stores no suites for the internal listeners, and the node's key cannot serve those for RSA.
     if last_value(user, CIPHER_SUITES).is_some_and(|suites| suites.contains("_RSA_") && !suites.contains("_ECDSA_")) {
         for listener in [CONTROLLER, INTERNAL] {
             if last_value(stored, &of_listener(listener, "ssl.keystore.location")) == Some(KEY_STORE) {

@@ -5,7 +5,7 @@
 //! the others.
 //!
 //! In Kafka the broker that receives the request validates broker settings, and the controller only stores them. Ours
-//! validates them too, because a request may come straight to it, or through a broker of an earlier release.
+//! validates them too, because a request may come straight to it, or through a broker that runs Kafka.
 
 use std::collections::BTreeMap;
 

@@ -104,7 +104,7 @@ fn a_leader_without_a_majority_does_not_stop_the_only_voter_of_a_later_epoch() {
 
 #[test]
 fn a_recovered_voter_and_its_former_voters_leave_each_other_alone() {
-    // An earlier release has not recorded the recovery.
+    // An old directory has no record of the recovery.
     for is_recorded in [true, false] {
         let mut nodes = cluster();
         let leader = nodes.elect();

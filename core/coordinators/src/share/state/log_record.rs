@@ -14,7 +14,7 @@ use super::message::{StateKey, StatePartition};
 use crate::coordinator::{LogRecord, record_bytes};
 
 /// The last tagged field of a snapshot whose leader epoch is exact: tag 10,000, a size, and a text with which no other
-/// snapshot can end. Kafka and earlier releases skip it, and leave it out of their own snapshots.
+/// snapshot can end. Kafka skips it, and leaves it out of its own snapshots.
 const EXACT_MARK: &[u8] = b"\x90\x4e\x08corelane";
 /// Tag 9,999, with the text of a [`Handover`].
 const HANDOVER_TAG: &[u8] = b"\x8f\x4e";

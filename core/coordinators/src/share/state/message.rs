@@ -76,7 +76,7 @@ pub struct StoredState {
 pub struct Summary {
     pub state_epoch: StateEpoch,
     pub leader_epoch: LeaderEpoch,
-    /// The state knows no record of a later epoch. Kafka and earlier releases never say so.
+    /// The state knows no record of a later epoch. Kafka never says so.
     pub is_epoch_exact: bool,
     pub start: Offset,
     pub delivery_complete_count: i32,

@@ -30,7 +30,7 @@ const ONE_TIME_OPTIONS: [&str; 8] =
     ["--cluster", "--first-user", "--host", "--join", "--join-file", "--password-file", "--port", "--replace"];
 const POLL: Duration = Duration::from_millis(10);
 
-// The running node tells the check these by variables, because an older program would refuse flags.
+// The running node tells the check these by variables, because the program of a downgrade may lack a flag.
 pub(super) const ALLOWS_LESS_PROTECTION: &str = "CORELANE_CHECK_ALLOWS_LESS_PROTECTION";
 pub(super) const OWN_PORTS: &str = "CORELANE_CHECK_OWN_PORTS";
 
