@@ -1,6 +1,6 @@
 //! Filters on fields, such as `value.total > 100 and headers.source = web`.
 //!
-//! docs/reference/console-filters.md describes the language.
+//! docs/reference/console.md describes the language.
 
 mod number;
 mod parse;
