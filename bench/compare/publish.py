@@ -28,11 +28,10 @@ METHOD = {
 TITLES = {
     "alone": "a stream alone: {rate:,} records/s",
     "beside": "a stream beside the small batches: {rate:,} records/s",
-    "small": "small batches: {rate:,} records/s, {batch} in a batch",
-    "large": "large batches: {rate:,} records/s, {batch} in a batch",
+    "small": "small batches: {rate:,} records/s, about {batch} per batch",
+    "large": "large batches: {rate:,} records/s, about {batch} per batch",
     "fsync": "fsync before each acknowledgement: {rate:,} records/s",
     "transaction": "transactions of {transaction_records} records: {rate:,} records/s",
-    rows.FAILOVER: "`kill -9` of one of three nodes, longest wait: {rate:,} records/s",
 }
 
 
@@ -99,16 +98,21 @@ def headlines(table: Results) -> str:
 
     lines = [["equal work", "p99, ms: Corelane", "Kafka", "CPU for a record, µs: Corelane", "Kafka"]]
     for row, title in TITLES.items():
-        batch = " and ".join(dict.fromkeys(medians(row, rows.BATCH)))
-        latency = medians(row, rows.WAIT if row == rows.FAILOVER else rows.P99)
-        lines.append([title.format(batch=batch, **table.method["rows"][row]), *latency, *medians(row, rows.CPU)])
-    return str(paragraphs(markdown(lines), origin(table)))
+        batch = round(table.median(row, rows.BATCH, "corelane"))
+        label = title.format(batch=batch, **table.method["rows"][row])
+        lines.append([label, *medians(row, rows.P99), *medians(row, rows.CPU)])
+    ours, kafkas = medians(rows.FAILOVER, rows.WAIT)
+    failover = (
+        "After `kill -9` of one of three nodes, a producer's longest wait for an acknowledgement is "
+        f"{ours} ms on Corelane and {kafkas} ms on Kafka."
+    )
+    return str(paragraphs(markdown(lines), failover, origin(table)))
 
 
 def ranges(table: Results) -> str:
     ranged = (rows.P50, rows.P99, rows.CPU, rows.BATCH, rows.MEMORY)
     lines = [["load", "broker", *ranged]]
-    for row in (each for each in TITLES if each != rows.FAILOVER):
+    for row in TITLES:
         labels = (f"`{row}`, {table.method['rows'][row]['rate']:,}/s", "")
         for label, (subject, name) in zip(labels, SUBJECTS.items(), strict=True):
             cells = (short_spread(table.rounds[row].get(figure, {}).get(subject, [])) for figure in ranged)

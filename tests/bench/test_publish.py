@@ -84,11 +84,19 @@ def test_the_pages_have_the_figures_and_rates_of_the_run(table, run):
     table.commit += "-dirty"
     table.add("large", "kafka", {}, ["a doubt"])
     readme, page = run("--commit", "def456")
-    assert "321 records/s | 4 | 16 | 6 | 24 |" in readme and "| 200 | 800 |  |  |" in readme
+    assert "321 records/s | 4 | 16 | 6 | 24 |" in readme and "records/s, about 1 per batch |" in readme
+    assert "is 200 ms on Corelane and 800 ms on Kafka." in readme
     assert "| `fsync`, 321/s | Corelane | 2 (1 to 9) | 4 (2 to 18) | 6 (3 to 27) | 1.1 | 50 |" in page
     assert "- kafka: a doubt (number of rounds: `large` 1)." in page
     assert page.count("at commit def456") == 2
     assert run("--commit", "def456") == [readme, page]
+
+
+def test_the_real_pages_have_the_figures_of_the_stored_run():
+    table = Results(**json.loads((REPOSITORY / publish.FOLDER / "table.json").read_text()))
+    readme, page = ((REPOSITORY / each).read_text() for each in PAGES)
+    assert publish.headlines(table) in readme
+    assert publish.ranges(table) in page
 
 
 def test_the_raw_results_are_complete(table, beside, run, tmp_path):
