@@ -1,6 +1,6 @@
 """A setting that a file may no longer have does not stop a start when the metadata log has it.
 
-Format versions 3 and 5 are checked in cluster/test_released_cluster.py and tiered/test_released_store.py.
+These are format versions 1, 2 and 4. The others are in cluster/test_released_cluster.py and tiered/test_released_store.py.
 """
 
 import pytest
@@ -12,7 +12,7 @@ from start.test_log_directories import refusal
 ASKS_KAFKA = False
 
 
-@pytest.mark.parametrize("archive", ["6f66891", "f55f2ce", "fd7462c5-journal"], ids=["format 1", "format 2", "format 4"])
+@pytest.mark.parametrize("archive", ["6f66891", "f55f2ce", "fd7462c5-journal"])
 def test_outdated_settings_open_and_can_be_deleted(brokers, archive):
     broker = released(brokers, "corelane-2", archive)
     store_settings(broker.directory)

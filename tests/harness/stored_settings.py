@@ -46,8 +46,9 @@ def check_and_delete_settings(address: str, directory: Path) -> None:
     """The valid setting is there, and the outdated ones can be deleted."""
 
     def configs(*arguments: str) -> str:
-        command = [str(Corelane.binary), "kafka-configs", *arguments, "--entity-type", "brokers", "--entity-default"]
-        return subprocess.check_output([*command, "--bootstrap-server", address], text=True, timeout=60)
+        command = ["kafka-configs", *arguments, "--entity-type", "brokers", "--entity-default"]
+        command += ["--bootstrap-server", address]
+        return subprocess.check_output(command, executable=Corelane.binary, text=True, timeout=60)
 
     def are_deleted() -> bool:
         # DescribeConfigs leaves out a stored value that the broker ignores.
