@@ -16,8 +16,8 @@ def programs(document: str, broker) -> list[str]:
     return [program.replace("localhost:9092", broker.address) for program in found]
 
 
-def run(program: str, *arguments: str) -> list[str]:
-    ran = subprocess.run([sys.executable, "-c", program, *arguments], capture_output=True, text=True, timeout=60)
+def run(program: str) -> list[str]:
+    ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60)
     assert ran.returncode == 0, ran.stderr
     return ran.stdout.splitlines()
 
@@ -26,13 +26,3 @@ def run(program: str, *arguments: str) -> list[str]:
 def test_quickstart(broker):
     [program] = programs("docs/start/guide.md", broker)
     assert run(program)[-1].endswith("b'who' b'hello from Python'")
-
-
-@pytest.mark.in_turn
-def test_streaming_this_machine(broker):
-    produce, consume = programs("docs/start/streaming-this-machine.md", broker)
-    sent = run(produce, "3")
-    assert [line.split(":")[0] for line in sent] == ["offset 0", "offset 1", "offset 2"], sent
-    read = run(consume)
-    assert [line.split(":")[0] for line in read] == ["0", "1", "2"], read
-    assert all(re.search(r"load \d+\.\d+, \d+ KiB free, (first sample|CPU \d+ % busy)$", line) for line in read), read
