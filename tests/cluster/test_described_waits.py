@@ -45,4 +45,4 @@ def test_each_leader_is_asked(tmp_path, cluster_toolbox, request, second):
 
     until_equal(waits, [("jobs1", 1), ("jobs2", 2) if second == "corelane" else None])
     notes = commands.errors("groups", "describe", "g", status=0)
-    assert ("broker 2 is Apache Kafka or an older Corelane" in notes) == (second != "corelane")
+    assert ("broker 2 is Apache Kafka" in notes) == (second != "corelane")

@@ -160,7 +160,7 @@ def test_a_broker_of_kafka_has_lag_but_no_ages_or_counters(tmp_path, cluster_too
         backlog(cluster, "late", [2], [4])
         until_equal(lambda: lag(cluster, "late"), (40, 1, 0, 1))
         view.await_traffic("late", 2)
-        until_equal(lambda: view.chart("latency")["scope"], "without broker 4 (Kafka or an older release)")
+        until_equal(lambda: view.chart("latency")["scope"], "without broker 4 (Kafka)")
         until("the tables name it too", lambda: "Both tables lack broker 4 " in view.get("/load"))
 
 

@@ -71,7 +71,7 @@ impl<S: ShardSys> Shares<S> {
             tracing::warn!(
                 group = %Printable::name(&entry.group.id), partition = %log.name,
                 "the state of a share group covers offsets {} to {}, which are newer than its leader epoch; that is \
-                 normal after a reset or a reassignment under Kafka or an earlier release; if the log has lost its end \
+                 normal after a reset or a reassignment under Kafka, or before an upgrade; if the log has lost its end \
                  instead, the group skips them: stop its members and run `corelane groups reset-offsets`",
                 offsets.start, offsets.end.plus(-1)
             );

@@ -268,7 +268,7 @@ fn of_queue_settings(nodes: &BTreeMap<NodeId, &Broker>) -> Option<Finding> {
         Kind::QueueSettingsIgnored,
         ids,
         &format!("Settings of share groups are ignored by {}", named("broker", ids)),
-        "Kafka and older releases of Corelane deliver without order by key, back-off and delay.",
+        "Kafka delivers without order by key, back-off and delay.",
         "Upgrade all brokers and voters, or delete the corelane.share settings. An upgraded broker lists them:",
         "configs describe --entity-type groups",
     ))

@@ -160,7 +160,7 @@ fn scope(cluster: &ClusterLoad) -> String {
     } else if let Some(silent) = named(|load| matches!(load, BrokerLoad::Silent)) {
         format!("no answer from {silent}")
     } else if let Some(others) = named(|load| matches!(load, BrokerLoad::Unreported)) {
-        format!("without {others} (Kafka or an older release)")
+        format!("without {others} (Kafka)")
     } else {
         "whole cluster".to_owned()
     }
@@ -261,7 +261,7 @@ mod tests {
             (Some(counted(1, 51)), Some(20.0), "whole cluster"),
             (Some(counted(2, 52)), None, "whole cluster"),
             (None, Some(10.0), "whole cluster"),
-            (Some(BrokerLoad::Unreported), Some(10.0), "without broker 2 (Kafka or an older release)"),
+            (Some(BrokerLoad::Unreported), Some(10.0), "without broker 2 (Kafka)"),
             (Some(BrokerLoad::Silent), None, "no answer from broker 2"),
         ];
         let mut load = Load::default();

@@ -30,7 +30,7 @@ pub(super) fn of_broker(cluster: &ClusterArguments, id: NodeId, address: &Addres
     let mut ask = |title: &str, key: &str, if_absent: &str| {
         let text = describe(&mut admin, id, Some(key)).and_then(|found| {
             let value = found.into_iter().find(|(name, _)| name == key).and_then(|(_, value)| value);
-            value.ok_or_else(|| Failure::new(format!("it runs Kafka or an older release{if_absent}")))
+            value.ok_or_else(|| Failure::new(format!("it runs Kafka{if_absent}")))
         });
         Part::new(format!("{name}: {title}"), text)
     };

@@ -1,7 +1,7 @@
 //! The steps that change `min.insync.replicas`.
 //!
 //! The number of replicas caps the minimum. A topic that asks for two and has one replica takes `acks=all`, but would
-//! stop when empty replicas are added, if Kafka or an earlier release leads it. Its minimum is therefore lowered until
+//! stop when empty replicas are added, if Kafka leads it. Its minimum is therefore lowered until
 //! they have caught up.
 //!
 //! The former value is first noted in the metadata log, as a cluster-wide setting that no broker knows. Brokers hide

@@ -70,7 +70,7 @@ fn ask(
         let request = QueueWait::request(group, &mut chunk.iter().map(|at| (at.topic.as_str(), at.partition)));
         let response = admin.call(Destination::Node(leader), request)?;
         if QueueWait::all_in(&response).count() < chunk.len() {
-            let reason = format!("broker {leader} is Apache Kafka or an older Corelane, or the leader has changed");
+            let reason = format!("broker {leader} is Apache Kafka, or the leader has changed");
             return Err(Failure::new(reason));
         }
         waits.extend(QueueWait::all_in(&response).filter_map(|(topic, index, report)| {
