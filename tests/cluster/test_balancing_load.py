@@ -312,16 +312,3 @@ def test_a_missing_rack_or_right_is_named(machines):
     run(first, "acls", "add", "--allow-principal", "User:other", "--operation", "Describe", "--topic", "t")
     remove = ("cluster", "remove", 2, "--dry-run", "-b", first.address)
     until("the right is named", lambda: "you lack the right Describe on 1 topic" in corelane(*remove).stderr)
-
-
-@pytest.mark.full_only
-@pytest.mark.parametrize(("older", "refusal"), [(0, "cannot exclude topics"), (1, "would move the excluded topics")])
-def test_an_older_node_refuses_exclusions_and_balances_without_them(machines, released_program, older, refusal):
-    first, second = nodes = [machines.add(STEADY) for _ in range(2)]
-    nodes[older].binary = released_program
-    first.found()
-    second.join(first)
-    create(first, "t", [[1]] * 4, mib_each=1)
-    assert refusal in run(first, *BALANCE, "--exclude-topic", "t", status=1)
-    assert f"Node {older + 1} runs an older Corelane" in run(first, *BALANCE)
-    until_equal(lambda: shares(first), {1: (2, 2), 2: (2, 2)})

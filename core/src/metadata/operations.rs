@@ -38,8 +38,8 @@ pub const UNKNOWN_NAME: &str = "is no operation that a client can set";
 
 /// A node with this feature in its registration acts on these settings. No level is ever finalized.
 pub const FEATURE: &str = "corelane.operations";
-/// From this version of the feature on, a balance weighs traffic and disks, and heeds [`EXCLUDED`].
-const LOAD_VERSION: i16 = 2;
+/// A node with a lower version of the feature counts as one without it.
+const VERSION: i16 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeState {
@@ -86,7 +86,7 @@ pub fn record(name: &str, value: Option<&str>) -> MetadataRecord {
 
 #[must_use]
 pub fn feature() -> SupportedFeature {
-    SupportedFeature { name: FEATURE.into(), min_supported_version: 0, max_supported_version: LOAD_VERSION }
+    SupportedFeature { name: FEATURE.into(), min_supported_version: 0, max_supported_version: VERSION }
 }
 
 fn all_brokers() -> ConfigResource {
@@ -169,19 +169,13 @@ impl MetadataImage {
     /// Whether that node has registered [`FEATURE`].
     #[must_use]
     pub fn knows_operations(&self, id: NodeId) -> bool {
-        self.operations_version(id).is_some()
+        self.operations_version(id) >= Some(VERSION)
     }
 
     /// Whether that node can take part in a balance.
     #[must_use]
     pub fn can_balance(&self, id: NodeId) -> bool {
         self.knows_operations(id) || self.is_single_with_disks(id)
-    }
-
-    /// Whether it also weighs traffic and disks, and heeds [`EXCLUDED`].
-    #[must_use]
-    pub fn can_balance_load(&self, id: NodeId) -> bool {
-        self.operations_version(id) >= Some(LOAD_VERSION) || self.is_single_with_disks(id)
     }
 
     /// A single node registers no controller and no feature, but it balances its disks.

@@ -15,7 +15,7 @@ use crate::commands::cluster::features::{SAFE_DOWNGRADE, UNSAFE_DOWNGRADE, UPGRA
 use crate::storage::levels::{check_known, parse, version_name, version_of_release};
 use crate::support::admin::Admin;
 use crate::support::failure::Failure;
-use crate::support::output::{line, note};
+use crate::support::output::line;
 
 /// The features that Kafka's releases turn on: each level with the first `metadata.version` that has it.
 const OF_RELEASES: [(&str, &[(i16, i16)]); 6] = [
@@ -123,7 +123,7 @@ impl Features {
             Action::Upgrade(wanted) => {
                 let (mut levels, admin) = (wanted.levels()?, &mut self.admin()?);
                 if wanted.release_version.is_some() {
-                    levels.retain(|&(name, level)| level > 0 && is_available(admin, name, level));
+                    levels.retain(|&(_, level)| level > 0);
                 }
                 update(admin, "upgrade", levels, UPGRADE, wanted.dry_run)
             }
@@ -160,19 +160,6 @@ fn levels_with<'a>(metadata_version: i16) -> impl Iterator<Item = (&'a str, i16)
     OF_RELEASES.into_iter().map(move |(name, levels)| {
         (name, levels.iter().rfind(|(_, since)| metadata_version >= *since).map_or(0, |(level, _)| *level))
     })
-}
-
-/// Controllers of earlier releases lack share and streams groups, and would refuse the whole upgrade for them.
-fn is_available(admin: &mut Admin, name: &str, level: i16) -> bool {
-    if ![SHARE_VERSION, STREAMS_VERSION].contains(&name) {
-        return true;
-    }
-    let Err(Failure::Because { broker: Some((_, why)), .. }) = update_features(admin, &[(name, level)], UPGRADE, true)
-    else {
-        return true;
-    };
-    note(format!("{name} is left out: {why}"));
-    false
 }
 
 fn update(admin: &mut Admin, verb: &str, wanted: Levels<'_>, upgrade_type: i8, dry_run: bool) -> Result<(), Failure> {

@@ -49,8 +49,6 @@ pub(super) enum OperationError {
     MissingRack(#[from] MissingRack),
     #[error("there is no topic {0:?} to exclude; `corelane topics list` shows the names")]
     UnknownTopic(String),
-    #[error("node {0} {IS_OLDER}, and would move the excluded topics; upgrade it first")]
-    IgnoresExclusions(NodeId),
     #[error("a running balance keeps its excluded topics; end it first with `corelane cluster balance --cancel`")]
     OtherExclusions,
     #[error("topics are excluded by the request that begins a balance; use `corelane cluster balance --exclude-topic`")]

@@ -157,15 +157,9 @@ pub fn check_voters(image: &MetadataImage, members: &[Member], records: &[Metada
             _ => OperationError::OlderVoter(*id).into(),
         });
     }
-    if set().any(|setting| setting.name == EXCLUDED) {
-        if !image.operations().is_balancing() && !set().any(|setting| setting.name == BALANCE) {
-            return Err(OperationError::ExclusionsAlone.into());
-        }
-        // Any of them may become the active controller meanwhile.
-        let voters = members.iter().filter(|it| it.is_voter).map(|it| it.id);
-        if let Some(id) = voters.chain(image.brokers.keys().copied()).find(|id| !image.can_balance_load(*id)) {
-            return Err(OperationError::IgnoresExclusions(id).into());
-        }
+    let sets = |name: &str| set().any(|setting| setting.name == name);
+    if sets(EXCLUDED) && !image.operations().is_balancing() && !sets(BALANCE) {
+        return Err(OperationError::ExclusionsAlone.into());
     }
     leaving.into_iter().try_for_each(|id| votes::check_possible(image, members, id)).map_err(ApiError::from)
 }

@@ -191,7 +191,7 @@ impl Facts {
         self.operations().is_some_and(|it| it.leaving.contains(&id))
     }
 
-    /// Kafka and older releases prevent a balance and a removal.
+    /// Kafka's brokers prevent a balance and a removal.
     pub(super) fn has_older_broker(&self) -> bool {
         self.brokers.values().any(|broker| broker.is_described && broker.report.is_none())
     }

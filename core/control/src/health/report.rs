@@ -101,7 +101,7 @@ json_struct! {
         node: NodeId,
         /// The error of its check. Without one, it has restarted and failed its probes.
         error: Option<String>,
-        /// That node, and those that have not restarted. An older command does not store them.
+        /// That node, and those that have not restarted.
         left: Vec<NodeId>,
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use corelane_client::{Destination, ErrorCode, admin};
+use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::NodeId;
 use corelane_core::config::FLOOR_SETTING;
 use corelane_core::limits::MOVE_MARGIN_BYTES;
@@ -115,15 +115,7 @@ pub(crate) fn cancel(admin: &mut Admin, moves: &[DiskMove]) -> Result<(), Failur
 /// Tells a broker the directory of a replica that is still to come.
 pub(crate) fn name_directory(admin: &mut Admin, at: &TopicPartition, broker: i32, path: &str) -> Result<(), Failure> {
     match alter(admin, at, broker, path)? {
-        ErrorCode::REPLICA_NOT_AVAILABLE => Ok(()),
-        ErrorCode::NONE => {
-            // Earlier releases accept any directory for a replica that they lack, and then ignore it.
-            let node = Destination::Node(NodeId(broker));
-            if admin.run(admin::describe_log_dirs(node, Some(Vec::new())))?.results.len() == 1 {
-                return Ok(());
-            }
-            Err(refusal(at, broker, path, "that broker runs an earlier release, which chooses by itself"))
-        }
+        ErrorCode::NONE | ErrorCode::REPLICA_NOT_AVAILABLE => Ok(()),
         code => Err(refusal(at, broker, path, reason(code))),
     }
 }
@@ -141,7 +133,6 @@ fn reason(code: ErrorCode) -> &'static str {
         ErrorCode::LOG_DIR_NOT_FOUND => "that is not in its log.dirs",
         ErrorCode::INVALID_REPLICA_ASSIGNMENT => "that directory is cordoned",
         ErrorCode::KAFKA_STORAGE_ERROR => "that directory lacks free space or has failed, or the log is offline",
-        ErrorCode::INVALID_REQUEST => "that broker runs an earlier release, which moves nothing between directories",
         code => code.name(),
     }
 }

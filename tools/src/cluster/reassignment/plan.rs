@@ -122,14 +122,10 @@ impl Survey {
         Ok(())
     }
 
-    /// A running broker that tells no traffic.
-    pub(crate) fn older_broker(&self) -> Option<NodeId> {
-        self.disks.directories.keys().copied().find(|id| !self.floors.contains_key(id))
-    }
-
     /// Sees the partitions as the controller does. The roles must be set before.
     pub(crate) fn follow_controller(&mut self, excluded: &BTreeSet<&str>) {
-        let has_traffic = self.older_broker().is_none();
+        // The partitions of a broker that tells no traffic would look idle.
+        let has_traffic = self.disks.directories.keys().all(|id| self.floors.contains_key(id));
         let leaving = Vec::from_iter(self.nodes.iter().filter(|it| it.role == Role::Leaving).map(|it| it.id));
         for (at, partition) in self.names.iter().zip(&mut self.partitions) {
             let must_move = partition.replicas.iter().any(|id| leaving.contains(id));

@@ -10,8 +10,8 @@ use corelane_core::base::NodeId;
 use corelane_core::compact::CompactCollect;
 use corelane_core::limits::MOVE_BYTES_PER_SECOND;
 use corelane_core::metadata::operations::{
-    BALANCE, BALANCED, EXCLUDED, LACKED_ROOM, NodeState, Operations, RATE, SPARED_DISKS, STALL, STATE, UNKNOWN_NAME,
-    node_key, removed_key,
+    BALANCE, BALANCED, EXCLUDED, LACKED_ROOM, NodeState, Operations, RATE, SPARED_DISKS, STALL, STATE, node_key,
+    removed_key,
 };
 
 use super::moves::progress;
@@ -263,8 +263,6 @@ impl Job {
             }
         } else if let Some(node) = survey.nodes.iter().find(|node| node.role == Role::Down) {
             note(format!("Node {} is down or in maintenance. A balance waits for it, and plans anew.", node.id));
-        } else if let Some(id) = survey.older_broker() {
-            note(format!("Node {id} runs an older Corelane. Upgrade it for a balance by traffic and of all disks."));
         }
         Ok(has_copies)
     }
@@ -307,7 +305,7 @@ impl Job {
         let whole = node_reports(admin).find_map(|report| report.operations.progress);
         let copies = match whole {
             Some(whole) => whole.to_string(),
-            // An older controller tells nothing of its plan.
+            // The active controller has not told the brokers of its plan yet.
             None => progress(admin)?.map_or_else(|| "No copy is running.".to_owned(), |it| format!("Right now, {it}.")),
         };
         let Some(id) = self.leaving else { return Ok(copies) };
@@ -332,10 +330,6 @@ fn write(admin: &mut Admin, changes: &[(&str, Option<&str>)], validate_only: boo
     retry_through_outage(admin, &|admin| operations::write(admin, changes, validate_only)).map_err(|failure| {
         if failure.code() == Some(ErrorCode::UNSUPPORTED_VERSION) {
             return failure.remedy("Upgrade all controllers, or use `corelane cluster move`, which works with any.");
-        }
-        if failure.to_string().contains(UNKNOWN_NAME) {
-            let failure = Failure::new("the active controller runs an older Corelane, which cannot exclude topics");
-            return failure.remedy("Upgrade all nodes first.");
         }
         failure
     })

@@ -93,7 +93,7 @@ enum Action {
     Maintenance(MaintenanceArguments),
     /// Do a rolling restart or upgrade: one node at a time, each with its installed program and its present settings.
     ///
-    /// A node goes only when the quorum and its partitions can spare it. For nodes of Kafka or an older Corelane, the
+    /// A node goes only when the quorum and its partitions can spare it. For nodes of Kafka, the
     /// command tells you when to restart each.
     Restart(RestartArguments),
     /// Spread traffic, topics, bytes and leaders evenly over all brokers and their disks. Prints the plan first.

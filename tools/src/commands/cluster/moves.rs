@@ -310,7 +310,7 @@ pub(crate) fn moves(admin: &mut Admin, arguments: &MovesArguments, json: bool) -
     }
     let mut moving = with_progress(moving(admin)?, &disks);
     if arguments.cancel {
-        // Kafka and older brokers show no operations, and run none.
+        // Kafka's brokers show no operations, and run none.
         let settings = operations::read(admin).unwrap_or_default();
         if Operations(&settings).rebuilding().is_some() {
             let failure = Failure::new("self-healing is rebuilding replicas, and would start its moves again");

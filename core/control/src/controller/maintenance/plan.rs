@@ -1,7 +1,7 @@
 //! The plan of a rolling restart, in which one node is requested at a time.
 //!
 //! The command requests the next node once the last one has passed its probes. Without a command, the controller does
-//! so after a delay. The plan is the value of [`RUN`], which an older controller stores unread.
+//! so after a delay. The plan is the value of [`RUN`].
 
 use std::fmt;
 
@@ -43,7 +43,7 @@ impl Plan {
         operations.get(RUN).map(Self::parse)
     }
 
-    /// An older command stores only an id, and requests all nodes at once.
+    /// Skips the words that it does not know.
     #[must_use]
     pub fn parse(text: &str) -> Self {
         let mut words = text.split(' ');

@@ -157,10 +157,10 @@ impl<'a> Copies<'a> {
         self.loads().fold(left, |left, load| left.plus(load.disk_work))
     }
 
-    /// Empty if an older broker runs, whose partitions would look idle.
+    /// Empty if a broker of Kafka runs, whose partitions would look idle.
     fn traffic(&self) -> BTreeMap<LogKey, Traffic> {
         let mut sums = BTreeMap::<_, Traffic>::new();
-        if self.nodes.values().all(|node| !node.is_running || self.image.can_balance_load(node.id)) {
+        if self.nodes.values().all(|node| !node.is_running || self.image.can_balance(node.id)) {
             for (key, part) in self.loads().flat_map(|load| &load.traffic) {
                 sums.entry(*key).or_default().include(*part);
             }

@@ -57,7 +57,7 @@ impl Progress {
     }
 }
 
-/// An older controller gives the default.
+/// The controller's answer to a report of sizes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Answer {
     pub progress: Progress,

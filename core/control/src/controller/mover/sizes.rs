@@ -2,9 +2,8 @@
 //!
 //! A controller may have neither a route nor a login to the brokers. So the brokers send, in the same way as their
 //! [log reports](crate::controller::log_reports). Each entry has two numbers. Those without a topic describe the
-//! disks, and the room ends a report. Traffic has the complement of its partition's index. An older controller skips
-//! all but sizes and room, because it knows no such partitions. That includes the room of each data directory, whose
-//! id stands for the topic.
+//! disks, and the room ends a report. Traffic has the complement of its partition's index. In the room of a data
+//! directory, its id stands for the topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

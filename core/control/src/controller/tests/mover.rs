@@ -361,11 +361,6 @@ fn an_excluded_topic_stays_unless_its_node_leaves() {
     cluster.remove(1).unwrap();
     cluster.finish(None);
     assert_eq!(cluster.shares()[0], (0, 0));
-
-    let mut older = cluster.world.broker(3).clone();
-    older.features.last_mut().unwrap().max_supported_version = 1;
-    cluster.world.write(vec![older.into()]);
-    assert!(cluster.balance_without(&name).unwrap_err().contains("would move the excluded topics"));
 }
 
 #[test]

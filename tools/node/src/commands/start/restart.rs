@@ -106,7 +106,6 @@ impl Program {
         let mut why = match status.success() {
             true if found == node => return Ok(()),
             true => format!("it would start {found:?}, and this is {node:?}"),
-            false if errors.contains("'--check-settings'") => "it is older; a downgrade needs --manual".to_owned(),
             false if errors.is_empty() => format!("its check has ended with {status}"),
             false => without_known_notices(&errors.replace("corelane: ", "")),
         };

@@ -115,7 +115,7 @@ impl Nodes {
         let error = |it: &FindCoordinatorResponse| it.coordinators.first().map_or(it.error_code, |it| it.error_code);
         let request = AdminRequest::new(Destination::Any, request).version_max(FIND_VERSION);
         for found in admin.run(request.retry_on(error))?.coordinators {
-            // Older brokers have no share coordinators, and only brokers and super users may ask for one.
+            // Brokers of Kafka 3 have no share coordinators, and only brokers and super users may ask for one.
             let is_denied =
                 [ErrorCode::INVALID_REQUEST, ErrorCode::CLUSTER_AUTHORIZATION_FAILED].contains(&found.error_code);
             if is_denied && topic == SHARE_STATE_TOPIC_NAME {

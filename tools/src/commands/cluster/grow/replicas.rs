@@ -129,7 +129,7 @@ impl Topics {
 /// Only the partitions with too few replicas may change.
 fn survey(admin: &mut Admin) -> Result<Survey, Failure> {
     let mut survey = Survey::take(admin, None)?;
-    // Kafka and older brokers show no operations, and run none.
+    // Kafka's brokers show no operations, and run none.
     if let Ok(settings) = operations::read(admin) {
         survey.set_states(Operations(&settings));
     }

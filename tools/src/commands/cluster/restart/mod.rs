@@ -94,7 +94,7 @@ impl RestartArguments {
                     Ok(Waiting("the brokers' metadata".to_owned()))
                 }
                 Err(failure) if failure.code().is_none_or(ErrorCode::is_retriable) => Err(failure),
-                // The later steps deal with older controllers and missing rights.
+                // The later steps deal with Kafka's controllers and missing rights.
                 _ => Ok(Done(())),
             }
         })?;

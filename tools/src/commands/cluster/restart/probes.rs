@@ -38,7 +38,7 @@ pub(super) struct Broker {
     pub(super) reached_at: Address,
     in_metadata: Address,
     settings: Settings,
-    /// Kafka and older releases give the default.
+    /// Kafka gives the default.
     pub(super) report: StartReport,
 }
 

@@ -77,15 +77,11 @@ impl Rolling {
 
     pub(super) fn begin(&mut self, session: &mut Session, gate: &Gate) -> Result<(), Failure> {
         self.plan.is_held = needs_hold(gate, &self.plan);
-        // Only a controller that reads plans refuses a version without its predecessor.
-        let orphan = self.plan.revised().to_string();
-        let refusal = session.retry(|admin| operations::write(admin, &[(RUN, Some(&orphan))], true));
-        let takes_over = refusal.is_err_and(|it| it.to_string().contains(IS_OUTDATED));
         session.retry(|admin| {
             let names = leftovers(Operations(&operations::read(admin)?));
             store(admin, &self.plan, true, &names)
         })?;
-        let rest = match takes_over && self.plan.nodes().iter().all(|id| !gate.others(*id).is_empty()) {
+        let rest = match self.plan.nodes().iter().all(|id| !gate.others(*id).is_empty()) {
             true => "It goes on if this command ends; --cancel stops it.",
             false => "It goes on if this terminal closes. After Ctrl-C, repeat the command, or add --cancel.",
         };
