@@ -18,9 +18,6 @@ pub const ROTATION: &str = "corelane.operation.keys.rotation";
 pub const ANSWER: &str = "keys";
 const AUTHORITY_PREFIX: &str = "corelane.operation.keys.authority.";
 
-/// The refusal of a request in a cluster that was configured by hand begins so.
-pub const NO_KEYS: &str = "the nodes use no keys from `--cluster`";
-
 /// Counts the sets of authorities. That of `--cluster` is 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Generation(pub u64);

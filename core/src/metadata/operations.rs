@@ -33,9 +33,6 @@ pub const STATE: &str = "state";
 pub const REMOVED_PREFIX: &str = "corelane.operation.removed.";
 const NODE_PREFIX: &str = "corelane.operation.node.";
 
-/// The refusal of an unknown name ends so. Other controllers accept any name, and commands recognize them by that.
-pub const UNKNOWN_NAME: &str = "is no operation that a client can set";
-
 /// A node with this feature in its registration acts on these settings. No level is ever finalized.
 pub const FEATURE: &str = "corelane.operations";
 /// A node with a lower version of the feature counts as one without it.

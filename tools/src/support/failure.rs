@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::{fmt, io};
 
 use corelane_client::{ConnectionError, ErrorCode, RequestError};
+use corelane_control::controller::refusal::Refusal;
 use corelane_core::text_file::UnmarkedUtf16;
 
 use super::output::note;
@@ -46,6 +47,14 @@ impl Failure {
     pub(crate) fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Because { broker: Some((code, _)), .. } => Some(*code),
+            _ => None,
+        }
+    }
+
+    /// The controller's reason to refuse an operation, if commands act on it.
+    pub(crate) fn refusal(&self) -> Option<Refusal> {
+        match self {
+            Self::Because { broker: Some((ErrorCode::INVALID_REQUEST, message)), .. } => Refusal::decode(message).0,
             _ => None,
         }
     }

@@ -1,12 +1,10 @@
 //! The notices of a start, and how a rolling restart reports and compares them.
 
+pub use corelane_control::controller::refusal::LESS_PROTECTION;
 use corelane_core::config::BrokerConfig;
 use corelane_core::limits::RESTART_NOTICES_BYTES_MAX;
 
 use super::output::{counted, escaped, note};
-
-/// The notice of a loss of protection begins so.
-pub const LESS_PROTECTION: &str = "this node has less protection than at its last start";
 
 /// The notices that fit into a report, each as one line.
 pub fn bounded(notices: &[String]) -> Vec<String> {

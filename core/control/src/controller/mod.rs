@@ -34,6 +34,7 @@ mod queues;
 mod quotas;
 mod random_stream;
 mod reassignment;
+pub mod refusal;
 mod registration;
 mod requests;
 mod scram;
@@ -67,7 +68,6 @@ pub use topics::{
     ValidateConfigs, auto_create_topics, create_partitions, create_topics, delete_topics,
 };
 pub use totals::{check_totals, metadata_percent};
-pub use unclean::explained_leader;
 
 #[cfg(test)]
 mod tests;

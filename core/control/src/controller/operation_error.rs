@@ -1,15 +1,17 @@
-//! The reasons to refuse a balance, a removal, maintenance or a restart. Commands recognize some by their text.
+//! The reasons to refuse a balance, a removal, maintenance or a restart. Commands act on their [`Refusal`].
 
 use std::sync::Arc;
 
 use corelane_core::base::{NodeId, PartitionIndex};
 use corelane_core::limits::{BALANCE_ID_BYTES_MAX, CONFIG_TEXT_BYTES_MAX, KEY_REQUEST_BYTES_MAX};
-use corelane_core::metadata::keys::{NO_KEYS, REQUEST};
-use corelane_core::metadata::operations::{BALANCE, RATE, UNKNOWN_NAME};
+use corelane_core::metadata::keys::REQUEST;
+use corelane_core::metadata::operations::{BALANCE, RATE};
 use corelane_core::protocol::{ApiError, ErrorCode};
 
-use super::maintenance::{HAS_BEGUN, IS_LEAVING, IS_OLDER, IS_OUTDATED, IS_TAKEN, IS_UNREGISTERED};
+use super::refusal::Refusal;
 use crate::planner::{Cause, MissingRack};
+
+pub(super) const IS_OLDER: &str = "runs Kafka or an older Corelane";
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OperationError {
@@ -17,7 +19,7 @@ pub(super) enum OperationError {
     TooLong,
     #[error("operations are settings of all brokers, and only IncrementalAlterConfigs changes them")]
     WrongRequest,
-    #[error("{0} with this value {UNKNOWN_NAME}")]
+    #[error("{0} with this value is no operation that a client can set")]
     UnknownSetting(String),
     #[error("node {0} is a single node; docs/start/cluster.md tells how to form a cluster")]
     SingleNode(NodeId),
@@ -25,7 +27,7 @@ pub(super) enum OperationError {
     OlderVoter(NodeId),
 
     // Key rotations.
-    #[error("{NO_KEYS}, so there is nothing to rotate")]
+    #[error("the nodes use no keys from `--cluster`, so there is nothing to rotate")]
     NoKeys,
     #[error("{REQUEST} must be an id of 1 to {KEY_REQUEST_BYTES_MAX} bytes")]
     InvalidKeyRequest,
@@ -43,7 +45,7 @@ pub(super) enum OperationError {
     OtherBalance,
     #[error("other partitions are being moved; wait for them with `corelane cluster moves --wait`")]
     OtherMoves,
-    #[error("broker {0} runs Kafka or an older Corelane; upgrade it, or use `corelane cluster move`")]
+    #[error("broker {0} {IS_OLDER}; upgrade it, or use `corelane cluster move`")]
     OlderBroker(NodeId),
     #[error(transparent)]
     MissingRack(#[from] MissingRack),
@@ -80,19 +82,19 @@ pub(super) enum OperationError {
     OnlyVoter(NodeId),
 
     // Maintenance and restarts.
-    #[error("{HAS_BEGUN}")]
+    #[error("this restart has begun")]
     RestartBegun,
-    #[error("{IS_OUTDATED}")]
+    #[error("the plan of this restart has changed")]
     OutdatedPlan,
-    #[error("{IS_TAKEN}; `corelane cluster restart` follows it")]
+    #[error("another restart has just begun; `corelane cluster restart` follows it")]
     OtherRestart,
     #[error("node {0} is not to restart")]
     NotRestarting(NodeId),
     #[error("a request is maintenance or restart")]
     UnknownRequest,
-    #[error("node {0} {IS_UNREGISTERED}")]
+    #[error("node {0} is not registered")]
     Unregistered(NodeId),
-    #[error("node {0} {IS_LEAVING}")]
+    #[error("node {0} is being removed")]
     Leaving(NodeId),
     #[error("node {0} {IS_OLDER}")]
     OlderNode(NodeId),
@@ -102,8 +104,25 @@ pub(super) enum OperationError {
     InMaintenance(NodeId),
 }
 
+impl OperationError {
+    fn refusal(&self) -> Option<Refusal> {
+        Some(match self {
+            Self::UnknownSetting(_) => Refusal::UnknownOperation,
+            Self::OlderVoter(_) | Self::OlderBroker(_) | Self::OlderNode(_) => Refusal::UnsupportedNode,
+            Self::Unregistered(_) => Refusal::UnregisteredNode,
+            Self::Leaving(_) => Refusal::LeavingNode,
+            Self::RestartBegun => Refusal::RestartBegun,
+            Self::OtherRestart => Refusal::OtherRestart,
+            Self::OutdatedPlan => Refusal::OutdatedPlan,
+            Self::NoKeys => Refusal::NoKeys,
+            _ => return None,
+        })
+    }
+}
+
 impl From<OperationError> for ApiError {
     fn from(error: OperationError) -> Self {
-        Self::new(ErrorCode::INVALID_REQUEST, error.to_string())
+        let token = error.refusal().map_or("", Refusal::token);
+        Self::new(ErrorCode::INVALID_REQUEST, format!("{error}{token}"))
     }
 }

@@ -6,7 +6,7 @@ use corelane_core::metadata::{ConfigResourceKind, MetadataImage, MetadataRecord}
 use corelane_core::protocol::messages::{BrokerRegistrationRequest, ControllerRegistrationRequest};
 use corelane_core::protocol::{ApiError, ErrorCode};
 
-use super::maintenance::IS_OLDER;
+use super::operation_error::IS_OLDER;
 use crate::quorum::Member;
 
 /// Checks that every registered broker would act on this setting of a group.

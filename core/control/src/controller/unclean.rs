@@ -64,7 +64,8 @@ pub(super) fn elect(changes: &mut Changes<'_>, topic: &Topic, index: PartitionIn
     changes.finish(change);
 }
 
-/// Names the winner of an unclean election, and the logs that it was compared with.
+/// Names the winner of an unclean election, and the logs that it was compared with. Commands read the beginning with
+/// [`explained_leader`](super::refusal::explained_leader).
 pub(super) fn explain(
     context: &Context<'_>,
     logs: &KnownLogs,
@@ -102,10 +103,4 @@ pub(super) fn uncompared_warning(image: &MetadataImage, id: NodeId, has_crashed:
          logs are not compared, because not every replica's broker can report its log",
         at_risk.count()
     ))
-}
-
-/// The winner in the message that an unclean election or its dry run returns for a partition.
-#[must_use]
-pub fn explained_leader(message: &str) -> Option<NodeId> {
-    message.strip_prefix("broker ")?.split_once(" (")?.0.parse().ok().map(NodeId)
 }

@@ -69,7 +69,7 @@ impl BalanceArguments {
     ) -> Result<(), Failure> {
         // The client learns of the other brokers, and a wrong address fails at once.
         admin.brokers()?;
-        let settings = retry_through_outage(admin, &operations::read)?;
+        let settings = operations::read_through_outage(admin)?;
         let before = Operations(&settings);
         let job = Job::new(leaving, before, json)?;
         if self.cancel {
@@ -273,7 +273,7 @@ impl Job {
         let (mut reported_at, mut reported_stall) = (Instant::now(), None::<String>);
         let (mut missing_since, mut patience) = (None::<Instant>, PROPAGATION_MAX);
         loop {
-            let settings = retry_through_outage(admin, &operations::read).map_err(lost)?;
+            let settings = operations::read_through_outage(admin).map_err(lost)?;
             let now = Operations(&settings);
             if retry_through_outage(admin, &|admin| self.is_done(admin, now)).map_err(lost)? {
                 return self.announce_end(admin, now);

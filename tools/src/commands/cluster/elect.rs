@@ -1,7 +1,8 @@
 //! `corelane cluster elect`: elects leaders for the partitions that need one.
 
 use corelane_client::{ErrorCode, admin};
-use corelane_control::controller::{UNCLEAN_DRY_RUN, explained_leader};
+use corelane_control::controller::UNCLEAN_DRY_RUN;
+use corelane_control::controller::refusal::explained_leader;
 use corelane_core::compact::CompactSort;
 use corelane_core::protocol::messages::elect_leaders_response::PartitionResult;
 

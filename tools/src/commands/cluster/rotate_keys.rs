@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use corelane_control::controller::refusal::Refusal;
 use corelane_core::config::CLUSTER_TRUST_STORE;
-use corelane_core::metadata::keys::{NO_KEYS, Phase, REQUEST};
-use corelane_core::metadata::operations::{Operations, UNKNOWN_NAME};
+use corelane_core::metadata::keys::{Phase, REQUEST};
+use corelane_core::metadata::operations::Operations;
 
 use super::operations::{self, POLL_INTERVAL, node_reports, retry_through_outage};
 use crate::cluster::settings::all_of_broker;
@@ -56,7 +57,7 @@ impl RotateArguments {
         let mut told = None;
         let mut first = None;
         loop {
-            let settings = retry_through_outage(admin, &operations::read)?;
+            let settings = operations::read_through_outage(admin)?;
             let now = Operations(&settings);
             // The broker that answers may be behind, and a later request may replace this one.
             let rotation = now.rotation();
@@ -85,11 +86,13 @@ impl RotateArguments {
 }
 
 fn explain(failure: Failure) -> Failure {
-    let text = failure.to_string();
-    if text.contains(UNKNOWN_NAME) {
-        return Failure::new("the active controller runs an older Corelane").remedy("Upgrade all nodes first.");
+    match failure.refusal() {
+        Some(Refusal::UnknownOperation) => {
+            Failure::new("the active controller runs an older Corelane").remedy("Upgrade all nodes first.")
+        }
+        Some(Refusal::NoKeys) => failure.remedy("Replace the certificates or passwords of your own."),
+        _ => failure,
     }
-    if text.contains(NO_KEYS) { failure.remedy("Replace the certificates or passwords of your own.") } else { failure }
 }
 
 /// Says what the disk of a removed node still opens.

@@ -40,14 +40,6 @@ pub const FAILURE: &str = "failure";
 /// The field with the listeners that the node had before its restart.
 pub const LISTENERS: &str = "listeners";
 
-/// The command recognizes these parts of refusals.
-pub const HAS_BEGUN: &str = "this restart has begun";
-pub const IS_TAKEN: &str = "another restart has just begun";
-pub const IS_OUTDATED: &str = "the plan of this restart has changed";
-pub const IS_UNREGISTERED: &str = "is not registered";
-pub const IS_LEAVING: &str = "is being removed";
-pub const IS_OLDER: &str = "runs Kafka or an older Corelane";
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Request {
     /// Otherwise it asks for maintenance.

@@ -1,7 +1,8 @@
 //! Elections among replicas of which none is known to be complete.
 
 use super::*;
-use crate::controller::{UNCLEAN_DRY_RUN, explained_leader, readable_mark};
+use crate::controller::refusal::explained_leader;
+use crate::controller::{UNCLEAN_DRY_RUN, readable_mark};
 
 /// All replicas of partition 0 are down. Broker 3 has led last.
 fn after_outage(has_elr: bool) -> World {

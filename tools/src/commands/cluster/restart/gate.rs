@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use corelane_client::Address;
 use corelane_control::controller::maintenance::{Plan, Turn};
+use corelane_control::controller::refusal::is_loss_of_protection;
 use corelane_core::base::NodeId;
 use corelane_core::limits::{RESTART_HOLD_MS, RESTART_UNREACHABLE_MS_MAX};
 
@@ -12,7 +13,7 @@ use super::listed;
 use super::probes::Broker;
 use super::session::{Session, say};
 use crate::support::failure::Failure;
-use crate::support::notices::{LESS_PROTECTION, is_new};
+use crate::support::notices::is_new;
 use crate::support::output::note;
 
 const RETRY: Duration = Duration::from_millis(250);
@@ -118,7 +119,7 @@ impl Gate {
             note(format!("corelane: node {id} no longer advertises the listener {name}"));
         }
         self.remember(*id, broker);
-        broker.report.notices.iter().any(|notice| notice.starts_with(LESS_PROTECTION))
+        broker.report.notices.iter().any(|notice| is_loss_of_protection(notice))
     }
 }
 

@@ -16,9 +16,8 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use corelane_client::ErrorCode;
-use corelane_control::controller::maintenance::{
-    FAILURE, IS_OLDER, IS_TAKEN, IS_UNREGISTERED, Plan, REQUEST, RUN, Request, awaiting_restart, nodes_with,
-};
+use corelane_control::controller::maintenance::{FAILURE, Plan, REQUEST, RUN, Request, awaiting_restart, nodes_with};
+use corelane_control::controller::refusal::Refusal;
 use corelane_core::base::NodeId;
 use corelane_core::compact::CompactSort;
 use corelane_core::metadata::operations::{NodeState, Operations, node_key, removed_key};
@@ -89,7 +88,7 @@ impl RestartArguments {
                 return Ok(Done(()));
             }
             match operations::write(admin, &[(RUN, Some(probe.as_str()))], true) {
-                Err(failure) if failure.to_string().contains(IS_TAKEN) => {
+                Err(failure) if failure.refusal() == Some(Refusal::OtherRestart) => {
                     settings = operations::read(admin)?;
                     Ok(Waiting("the brokers' metadata".to_owned()))
                 }
@@ -191,9 +190,9 @@ fn check_none_is_out(stored: Operations<'_>) -> Result<(), Failure> {
     })
 }
 
-/// Whether the cause is a node of Kafka or of an older release.
+/// Whether the cause is a node that takes no part in operations, such as one of Kafka.
 fn is_unsupported(failure: &Failure) -> bool {
-    failure.code() == Some(ErrorCode::UNSUPPORTED_VERSION) || failure.to_string().contains(IS_OLDER)
+    failure.code() == Some(ErrorCode::UNSUPPORTED_VERSION) || failure.refusal() == Some(Refusal::UnsupportedNode)
 }
 
 fn validate(session: &mut Session, id: NodeId, request: Request) -> Result<(), Failure> {
@@ -205,7 +204,7 @@ fn validate(session: &mut Session, id: NodeId, request: Request) -> Result<(), F
 fn is_removed(session: &mut Session, stored: Operations<'_>, id: NodeId) -> bool {
     let request = Request { is_restart: true, is_forced: false };
     stored.get(&removed_key(id)).is_some()
-        && validate(session, id, request).is_err_and(|failure| failure.to_string().contains(IS_UNREGISTERED))
+        && validate(session, id, request).is_err_and(|failure| failure.refusal() == Some(Refusal::UnregisteredNode))
 }
 
 /// Whether the controller would take the request.

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use corelane_control::controller::maintenance::{
-    FAILURE, HAS_BEGUN, IS_LEAVING, IS_OUTDATED, IS_TAKEN, IS_UNREGISTERED, LISTENERS, Plan, REQUEST, RUN, Request,
-    WAIT, nodes_with, requested_restarts,
+    FAILURE, LISTENERS, Plan, REQUEST, RUN, Request, WAIT, nodes_with, requested_restarts,
 };
+use corelane_control::controller::refusal::Refusal;
 use corelane_core::base::NodeId;
 use corelane_core::metadata::operations::{NodeState, Operations, node_key};
 use signal_hook::consts::SIGHUP;
@@ -47,7 +47,7 @@ fn store(admin: &mut Admin, plan: &Plan, requests: bool, names: &[String]) -> Re
     changes.extend(names.iter().map(|name| (name.as_str(), None)));
     match operations::write(admin, &changes, false) {
         // The answer to an earlier attempt was lost.
-        Err(failure) if failure.to_string().contains(HAS_BEGUN) => Ok(()),
+        Err(failure) if failure.refusal() == Some(Refusal::RestartBegun) => Ok(()),
         written => written,
     }
 }
@@ -180,7 +180,7 @@ impl Rolling {
             let next = self.plan.advanced(quorum.leader_id, &|id| !gone.contains(&id));
             let Some(node) = next.current() else { break next };
             match validate(session, node, next.request()) {
-                Err(failure) if [IS_UNREGISTERED, IS_LEAVING].iter().any(|it| failure.to_string().contains(it)) => {
+                Err(failure) if matches!(failure.refusal(), Some(Refusal::UnregisteredNode | Refusal::LeavingNode)) => {
                     gone.push(node)
                 }
                 validated => break validated.map(|()| next)?,
@@ -201,7 +201,7 @@ impl Rolling {
         self.until(session, &mut |admin, plan, _| {
             let Some(next) = revise(plan) else { return Ok(Done(())) };
             match store(admin, &next, next.current() != plan.current(), &[]) {
-                Err(failure) if [IS_OUTDATED, IS_TAKEN].iter().any(|it| failure.to_string().contains(it)) => {
+                Err(failure) if matches!(failure.refusal(), Some(Refusal::OutdatedPlan | Refusal::OtherRestart)) => {
                     return Ok(Waiting("the brokers' metadata".to_owned()));
                 }
                 stored => stored?,

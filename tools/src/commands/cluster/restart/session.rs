@@ -108,12 +108,9 @@ impl Session {
         self.until("`corelane cluster status` shows the nodes.", |admin| call(admin).map(Progress::Done))
     }
 
-    /// The settings of running operations. Older brokers have none.
+    /// The settings of running operations. Kafka's brokers show none.
     pub(super) fn operations(&mut self) -> Result<BTreeMap<String, String>, Failure> {
-        self.retry(|admin| match operations::read(admin) {
-            Err(failure) if failure.to_string().starts_with(operations::ALL_ARE_OLDER) => Ok(BTreeMap::new()),
-            read => read,
-        })
+        Ok(self.retry(operations::read_if_shown)?.unwrap_or_default())
     }
 
     pub(super) fn delete(&mut self, names: &[String]) -> Result<(), Failure> {
