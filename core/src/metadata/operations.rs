@@ -19,13 +19,13 @@ pub const BALANCE: &str = "corelane.operation.balance";
 pub const BALANCED: &str = "corelane.operation.balanced";
 /// The topics that the running balance leaves alone, separated by commas.
 pub const EXCLUDED: &str = "corelane.operation.excluded.topics";
-/// Set if that balance would have moved more, had all brokers had room.
+/// Set for [`BalanceOutcome::LackedRoom`].
 pub const LACKED_ROOM: &str = "corelane.operation.lacked.room";
-/// Set instead if the copies would have fitted, but have left some disk fuller than a balance allows.
-pub const SPARED_DISKS: &str = "corelane.operation.spared.disks";
+/// Set for [`BalanceOutcome::SparedDisks`].
+const SPARED_DISKS: &str = "corelane.operation.spared.disks";
 /// Bytes a second at which each broker receives the copies of a balance or a removal.
 pub const RATE: &str = "corelane.operation.rate";
-/// Why a balance or a removal waits, and the remedy.
+/// Why a balance or a removal waits, and the remedy. This sentence is only displayed.
 pub const STALL: &str = "corelane.operation.stall";
 /// The field of a node that holds its [`NodeState`].
 pub const STATE: &str = "state";
@@ -54,6 +54,26 @@ impl NodeState {
             Self::Maintenance => "maintenance",
             Self::Leaving => "leaving",
         }
+    }
+}
+
+/// How a balance has ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum BalanceOutcome {
+    #[default]
+    Even,
+    /// It would have moved more, had all brokers had room.
+    LackedRoom,
+    /// The copies would have fitted, but would have left some disk fuller than a balance allows.
+    SparedDisks,
+}
+
+impl BalanceOutcome {
+    /// The records that store it.
+    #[must_use]
+    pub fn records(self) -> [MetadataRecord; 2] {
+        let flag = |name: &str, outcome: Self| record(name, (self == outcome).then_some("true"));
+        [flag(LACKED_ROOM, Self::LackedRoom), flag(SPARED_DISKS, Self::SparedDisks)]
     }
 }
 
@@ -124,6 +144,16 @@ impl<'a> Operations<'a> {
     #[must_use]
     pub fn is_balancing(self) -> bool {
         self.0.contains_key(BALANCE)
+    }
+
+    /// The outcome of the balance that [`BALANCED`] names.
+    #[must_use]
+    pub fn balance_outcome(self) -> BalanceOutcome {
+        match (self.get(LACKED_ROOM), self.get(SPARED_DISKS)) {
+            (Some(_), _) => BalanceOutcome::LackedRoom,
+            (None, Some(_)) => BalanceOutcome::SparedDisks,
+            (None, None) => BalanceOutcome::Even,
+        }
     }
 
     #[must_use]

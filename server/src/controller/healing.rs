@@ -37,7 +37,7 @@ impl<S: ShardSys> Controller<S> {
                 }
                 *last = text.map(str::to_owned);
             }
-            // The periodic work begins that list.
+            // Wake the periodic check, which creates the list of diverged partitions.
             if image.operations().get(DIVERGED).is_none() {
                 self.failover.check_due.raise();
             }

@@ -22,27 +22,41 @@ use super::partition_change::is_unclean;
 
 type Key = (TopicId, PartitionIndex);
 
-/// Stands for a list that is too long for a setting.
+/// The stored value of a list that is too long for a setting.
 const ALL: &str = "all";
+/// The stored value of an empty list.
 const EMPTY: &str = "none";
 
-/// `None` stands for all partitions.
-pub(super) struct Diverged(Option<BTreeSet<Key>>);
+pub(super) enum Diverged {
+    /// No list is kept, so any partition may have diverged.
+    Unknown,
+    /// The list is too long or unreadable, so all partitions count.
+    All,
+    Only(BTreeSet<Key>),
+}
 
 impl Diverged {
     pub(super) fn of(image: &MetadataImage) -> Self {
-        Self(image.operations().get(DIVERGED).and_then(parse))
+        match image.operations().get(DIVERGED) {
+            None => Self::Unknown,
+            Some(ALL) => Self::All,
+            Some(EMPTY) => Self::Only(BTreeSet::new()),
+            Some(list) => parse(list).map_or(Self::All, Self::Only),
+        }
     }
 
     pub(super) fn contains(&self, key: Key) -> bool {
-        self.0.as_ref().is_none_or(|keys| keys.contains(&key))
+        match self {
+            Self::Unknown | Self::All => true,
+            Self::Only(keys) => keys.contains(&key),
+        }
     }
 }
 
 /// Reads topic ids, each with its partitions: `ID:0:3 ID:1`.
-fn parse(text: &str) -> Option<BTreeSet<Key>> {
+fn parse(list: &str) -> Option<BTreeSet<Key>> {
     let mut keys = BTreeSet::new();
-    for topic in text.split(' ').filter(|_| text != EMPTY) {
+    for topic in list.split(' ') {
         let (id, indexes) = topic.split_once(':')?;
         let id = Uuid::parse(id)?;
         for index in indexes.split(':') {
@@ -77,7 +91,7 @@ fn is_kept(image: &MetadataImage) -> bool {
 
 /// The record that must precede the unclean elections in `records`.
 pub(super) fn additions(image: &MetadataImage, records: &[MetadataRecord]) -> Option<MetadataRecord> {
-    let text = image.operations().get(DIVERGED)?;
+    image.operations().get(DIVERGED)?;
     let elected = records.iter().filter_map(|record| {
         let MetadataRecord::PartitionChange(change) = record else { return None };
         let key = (change.topic_id, change.partition_id);
@@ -85,7 +99,7 @@ pub(super) fn additions(image: &MetadataImage, records: &[MetadataRecord]) -> Op
     });
     let mut elected = elected.peekable();
     elected.peek()?;
-    let mut keys = parse(text)?;
+    let Diverged::Only(mut keys) = Diverged::of(image) else { return None };
     keys.extend(elected);
     store(image, &keys)
 }
@@ -100,16 +114,22 @@ pub(super) fn upkeep(image: &MetadataImage, witnessed: &BTreeSet<NodeId>) -> Opt
     if !is_kept(image) {
         return expiry(image);
     }
-    let is_new = image.operations().get(DIVERGED).is_none();
+    let stored = Diverged::of(image);
+    let is_new = matches!(stored, Diverged::Unknown);
     let is_in_doubt = |it: &Partition| {
         // A log on a failed disk has not followed that election, although its broker has run.
         let has_followed = |id: &NodeId| is_new && witnessed.contains(id) && !has_failed(image, it, *id);
         let is_known = |id| it.isr.contains(id) || it.adding_replicas.contains(id) || has_followed(id);
         it.replicas.len() > 1 && !it.replicas.iter().all(is_known)
     };
-    let keys = match Diverged::of(image).0 {
-        Some(keys) => keys.into_iter().filter(|key| partition(image, *key).is_some_and(is_in_doubt)).collect_set(),
-        None => partitions(image).filter(|it| is_in_doubt(it.2)).map(|it| (it.0.id, it.1)).collect_set(),
+    let keys = match stored {
+        Diverged::Only(keys) => {
+            keys.into_iter().filter(|key| partition(image, *key).is_some_and(is_in_doubt)).collect_set()
+        }
+        Diverged::Unknown | Diverged::All => {
+            let in_doubt = partitions(image).filter(|(_, _, partition)| is_in_doubt(partition));
+            in_doubt.map(|(topic, index, _)| (topic.id, index)).collect_set()
+        }
     };
     store(image, &keys)
 }

@@ -10,8 +10,7 @@ use corelane_core::base::NodeId;
 use corelane_core::compact::CompactCollect;
 use corelane_core::limits::MOVE_BYTES_PER_SECOND;
 use corelane_core::metadata::operations::{
-    BALANCE, BALANCED, EXCLUDED, LACKED_ROOM, NodeState, Operations, RATE, SPARED_DISKS, STALL, STATE, node_key,
-    removed_key,
+    BALANCE, BALANCED, BalanceOutcome, EXCLUDED, NodeState, Operations, RATE, STALL, STATE, node_key, removed_key,
 };
 
 use super::moves::progress;
@@ -168,12 +167,12 @@ impl Job {
                 note_after_removal(admin, operations);
                 self.say(&format!("Node {id} has left the cluster. Disable its service; it cannot return."))
             }
-            None if operations.get(LACKED_ROOM).is_some() => {
+            None if operations.balance_outcome() == BalanceOutcome::LackedRoom => {
                 Err(Failure::new("the balance has ended, but a broker lacks the free space for its share")
                     .remedy("`corelane cluster log-dirs` shows the disks. Make room, and repeat the command."))
             }
             None => {
-                if operations.get(SPARED_DISKS).is_some() {
+                if operations.balance_outcome() == BalanceOutcome::SparedDisks {
                     note(
                         "A broker has less than its share, because its disks would become too full. `corelane cluster log-dirs` shows them.",
                     );

@@ -21,7 +21,7 @@ use corelane_core::limits::{
     SIZE_REPORT_PAUSE_MS, STALL_MS_MIN,
 };
 use corelane_core::metadata::operations::{
-    BALANCE, BALANCED, EXCLUDED, LACKED_ROOM, NodeState, RATE, SPARED_DISKS, STALL, record, removed_key,
+    BALANCE, BALANCED, BalanceOutcome, EXCLUDED, NodeState, RATE, STALL, record, removed_key,
 };
 use corelane_core::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, MetadataRecord, Partition, Topic};
 
@@ -50,8 +50,8 @@ pub struct Mover {
     refusal: Option<Stall>,
     /// The plans that the balance may still make.
     plans_left: usize,
-    /// [`LACKED_ROOM`] or [`SPARED_DISKS`], if free space has limited the last of them.
-    shortfall: Option<&'static str>,
+    /// Whether free space has limited the last of them.
+    outcome: BalanceOutcome,
     /// The running copies, their fewest missing bytes, and when those were reached.
     progress: Option<(usize, u64, Monotonic)>,
     /// Each preferred leader is elected once, because one with a full disk hands over again.
@@ -163,7 +163,7 @@ impl Mover {
                 return self.check_gain(partitions as usize, bytes, now);
             }
             if copies.loads().any(|load| load.lacks_disk_room) {
-                self.shortfall = Some(LACKED_ROOM);
+                self.outcome = BalanceOutcome::LackedRoom;
             }
         }
         let lagging = elect_preferred(changes, &copies, Arc::make_mut(&mut self.elected));
@@ -211,7 +211,11 @@ impl Mover {
             self.plans_left = if is_even { 0 } else { self.plans_left - 1 };
             let steps = |free_space| copies.plan(goal, free_space).map_or(0, |plan| plan.len());
             let ideal = (self.plans_left == 0).then(|| steps(FreeSpace::Ignore)).filter(|it| *it > self.plan.len());
-            self.shortfall = ideal.map(|it| if steps(FreeSpace::UseAll) < it { LACKED_ROOM } else { SPARED_DISKS });
+            self.outcome = match ideal {
+                None => BalanceOutcome::Even,
+                Some(ideal) if steps(FreeSpace::UseAll) < ideal => BalanceOutcome::LackedRoom,
+                Some(_) => BalanceOutcome::SparedDisks,
+            };
         }
         Ok(())
     }
@@ -219,8 +223,8 @@ impl Mover {
     fn finish(&mut self, changes: &mut Changes<'_>, members: &[Member]) -> Result<(), Stall> {
         let Context { image, config, .. } = changes.context();
         if self.leaving.is_empty() {
-            for name in [LACKED_ROOM, SPARED_DISKS] {
-                changes.push(record(name, (self.shortfall == Some(name)).then_some("true")));
+            for flag in self.outcome.records() {
+                changes.push(flag);
             }
             changes.push(record(BALANCED, self.balance.as_deref()));
             changes.push(record(BALANCE, None));

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::compact::CompactCollect;
 use corelane_core::limits::{MOVE_PATIENCE_MS, MOVE_PROGRESS_MS_MAX, MOVE_STEP_RECORDS_MAX, STALL_MS_MIN};
-use corelane_core::metadata::healing::{DIVERGED, DONE, DUE, OBSTACLE, PLANNING, REBUILDING, STAGE, STATUS, VOTERS};
+use corelane_core::metadata::healing::{DONE, DUE, OBSTACLE, PLANNING, REBUILDING, STAGE, STATUS, VOTERS};
 use corelane_core::metadata::operations::{NodeState, node_key, record};
 use corelane_core::metadata::{MetadataImage, MetadataRecord};
 
@@ -42,12 +42,19 @@ pub struct Healer {
     failed_disks: FailedDisks,
     /// The last time at which a new replica had to be given up.
     failed_at: Option<Monotonic>,
-    /// The running copies, their fewest missing bytes, and when those were reached.
-    progress: Option<(usize, u64, Monotonic)>,
+    last_gain: Option<Gain>,
     blocked: Wait,
 }
 
-/// The state that a step stores.
+/// The moment at which the running copies lacked the fewest bytes.
+#[derive(Clone, Copy, Debug)]
+struct Gain {
+    copies: usize,
+    missing_bytes: u64,
+    at: Monotonic,
+}
+
+/// The state that a step stores. Its sentences are only displayed, also by nodes of format version 5.
 #[derive(Default)]
 struct Outcome {
     is_planning: bool,
@@ -205,10 +212,10 @@ impl Healer {
     /// Plans for the offline replicas of these brokers, and starts the copies for one of them.
     fn rebuild<'a>(&mut self, changes: &mut Changes<'a>, sizes: &'a Sizes, ids: &[NodeId], out: &mut Outcome) {
         let Context { image, now, .. } = changes.context();
-        if image.operations().get(DIVERGED).is_none() || out.rebuilding.is_some_and(|id| !ids.contains(&id)) {
+        let diverged = Diverged::of(image);
+        if matches!(diverged, Diverged::Unknown) || out.rebuilding.is_some_and(|id| !ids.contains(&id)) {
             return;
         }
-        let diverged = Diverged::of(image);
         let mut skipped = Skipped::default();
         let mut wanted = BTreeMap::new();
         let mut names = Vec::new();
@@ -253,11 +260,12 @@ impl Healer {
 
     fn is_too_slow(&mut self, copies: &Copies<'_>, now: Monotonic) -> bool {
         let Copies { running, missing_bytes, .. } = *copies;
-        let unchanged = self.progress.filter(|it| running > 0 && it.0 == running && it.1 <= missing_bytes);
-        let (_, fewest, since) = self.progress.insert(unchanged.unwrap_or((running, missing_bytes, now)));
-        let is_too_slow = now >= since.plus_ms(MOVE_PROGRESS_MS_MAX);
+        let unchanged =
+            self.last_gain.filter(|it| running > 0 && it.copies == running && it.missing_bytes <= missing_bytes);
+        let gain = self.last_gain.insert(unchanged.unwrap_or(Gain { copies: running, missing_bytes, at: now }));
+        let is_too_slow = now >= gain.at.plus_ms(MOVE_PROGRESS_MS_MAX);
         if is_too_slow {
-            *fewest = missing_bytes;
+            gain.missing_bytes = missing_bytes;
         }
         is_too_slow
     }
