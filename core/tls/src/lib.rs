@@ -15,7 +15,7 @@ mod trust;
 mod verifier;
 mod version_1;
 
-pub use client::{OTHER_KEYS, PUBLIC_AUTHORITIES, TlsConnector};
+pub use client::{PUBLIC_AUTHORITIES, SessionFailure, TlsConnector};
 pub use parts::Parts;
 pub use renewal::{
     Build, Certificates, Expiry, Purpose, Renewable, Rotated, STORE_LOCATIONS, expiries, renew_changed, take_rotated,

@@ -65,7 +65,7 @@ impl Channel {
         let mut plain = BytesMut::new();
         let failure = tls.session.decrypt(&mut plain, usize::MAX).err();
         self.outgoing.push(tls.session.take_outgoing());
-        let failure = failure.map(|error| tls.connector.explain(&error));
+        let failure = failure.map(|error| tls.connector.explain(&error).to_string());
         let has_opened = !was_open && failure.is_none() && !tls.session.is_handshaking();
         Taken::Decrypted { has_opened, bytes: plain, failure }
     }

@@ -4,7 +4,7 @@ use std::io;
 use std::rc::Rc;
 
 use corelane_core::limits::KEY_RETRY_MS;
-use corelane_tls::OTHER_KEYS;
+use corelane_tls::SessionFailure;
 
 use super::Quorum;
 use crate::shard::ShardSys;
@@ -12,7 +12,7 @@ use crate::task_sync::all_of;
 
 /// Whether a connection has failed because the two nodes have keys of different generations.
 pub(super) fn has_other_keys(error: &io::Error) -> bool {
-    error.to_string().contains(OTHER_KEYS)
+    matches!(error.get_ref().and_then(|inner| inner.downcast_ref::<SessionFailure>()), Some(SessionFailure::OtherKeys))
 }
 
 impl<S: ShardSys> Quorum<S> {

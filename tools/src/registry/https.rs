@@ -27,7 +27,7 @@ impl<Socket: Transport> Connector<Socket> for HttpsConnector {
         let session = ClientConnection::new(tls.config(), name)?;
         let explain = move |error| match error {
             rustls::Error::InvalidMessage(_) => "it does not speak TLS".to_owned(),
-            cause => with_prefix(&tls.explain(&cause.into())),
+            cause => with_prefix(&tls.explain(&cause.into()).to_string()),
         };
         Ok(Some(Either::B(TlsTransport::new(session, socket, details, Box::new(explain)))))
     }

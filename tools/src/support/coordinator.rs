@@ -17,12 +17,17 @@ pub(crate) fn note_missing_replicas(driver: &mut Driver, destination: &Destinati
     };
     let request = admin::coordinator(key_type, key).once();
     let response = request.read(&driver.settle(AdminCall::new(request.raw.clone(), driver.now()))?)?;
-    // The error code is the same while the topic is being created. Only the message has the controller's refusal.
-    if let Some(refusal) = response.error_message.filter(|message| message.contains("replication factor")) {
+    if let Some(refusal) = response.error_message.filter(|message| lacks_brokers(message)) {
         note(format!(
             "corelane: waiting for the topic {topic}, which cannot be created: {refusal}\n\
              Start more brokers, or lower {setting} in the brokers' settings."
         ));
     }
     Ok(())
+}
+
+/// FindCoordinator has the same error code while the topic is being created. Only the message has the controller's
+/// refusal, and that controller may be Kafka's.
+fn lacks_brokers(message: &str) -> bool {
+    message.contains("replication factor")
 }

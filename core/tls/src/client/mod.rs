@@ -17,10 +17,20 @@ use super::stores::{ReadFile, trusted};
 use super::verifier::ServerVerifier;
 
 const TRUST_STORE: &str = "ssl.truststore.location";
-/// The cause of a failed handshake between two nodes, of which one has missed a key rotation.
-pub const OTHER_KEYS: &str = "one of the two nodes has keys from before a key rotation: it has an old join file, was \
-                              removed, or was restored from an older copy. That is the node which `corelane cluster \
-                              status` shows as absent; docs/operate/rotate-keys.md tells how it returns";
+
+/// The cause of a failed session, with its remedy.
+#[derive(Debug, thiserror::Error)]
+pub enum SessionFailure {
+    /// One of two nodes has missed a key rotation.
+    #[error(
+        "one of the two nodes has keys from before a key rotation: it has an old join file, was removed, or was \
+         restored from an older copy. That is the node which `corelane cluster status` shows as absent; \
+         docs/operate/rotate-keys.md tells how it returns"
+    )]
+    OtherKeys,
+    #[error("{0}")]
+    Other(String),
+}
 
 /// Where systems keep the authorities that browsers trust. Java brings its own.
 pub const PUBLIC_AUTHORITIES: &[&str] = &[
@@ -113,12 +123,12 @@ impl TlsConnector {
 
     /// Describes a session's failure and its remedy.
     #[must_use]
-    pub fn explain(&self, error: &TlsError) -> String {
+    pub fn explain(&self, error: &TlsError) -> SessionFailure {
         match error.cause {
             Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) if self.stores.has_cluster_key() => {
-                OTHER_KEYS.to_owned()
+                SessionFailure::OtherKeys
             }
-            _ => explain(error, self.stores.has_certificate()),
+            _ => SessionFailure::Other(explain(error, self.stores.has_certificate())),
         }
     }
 }

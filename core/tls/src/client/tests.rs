@@ -64,7 +64,7 @@ impl Signed {
         let mut server = Session::<ServerSide>::new(Arc::clone(&self.server)).unwrap();
         for _ in 0..4 {
             let _ = pass(&client.take_outgoing(), &mut server);
-            pass(&server.take_outgoing(), &mut client).map_err(|error| connector.explain(&error))?;
+            pass(&server.take_outgoing(), &mut client).map_err(|error| connector.explain(&error).to_string())?;
         }
         assert!(!client.is_handshaking() && !server.is_handshaking());
         Ok(())

@@ -163,6 +163,11 @@ async fn check_compatibility(context: &Context, path: &str, body: Value) -> Resu
     if verdict.get("is_compatible") == Some(&Value::Bool(true)) {
         return Ok(());
     }
+    Err(Failure::invalid(describe_incompatibility(&verdict)))
+}
+
+/// Rewords a verdict for display. Confluent's API gives the version, the level and the reasons only as text.
+fn describe_incompatibility(verdict: &Value) -> String {
     let mut headline = "The schema is not compatible".to_owned();
     let mut reasons = String::new();
     for message in verdict.get("messages").into_iter().flat_map(elements).filter_map(Value::as_str) {
@@ -178,7 +183,7 @@ async fn check_compatibility(context: &Context, path: &str, body: Value) -> Resu
             reasons += &format!("\n{message}");
         }
     }
-    Err(Failure::invalid(format!("{headline}.{reasons}")))
+    format!("{headline}.{reasons}")
 }
 
 fn reference(line: &str) -> Result<Value> {

@@ -56,7 +56,7 @@ impl ConsumerGroups {
     fn describe(&self, admin: &mut Admin, groups: &[String]) -> Result<(), Failure> {
         let described = describe(admin, Family::Consumer, groups, self.options.view(), self.options.verbose, false);
         described.map_err(|failure| match (failure.code(), groups) {
-            (Some(ErrorCode::GROUP_ID_NOT_FOUND), _) if broker_words(&failure).ends_with("not a consumer group.") => {
+            (Some(ErrorCode::GROUP_ID_NOT_FOUND), _) if is_of_other_type(&broker_words(&failure)) => {
                 failure.remedy("Use kafka-share-groups.sh or kafka-streams-groups.sh; kafka-groups.sh lists the types.")
             }
             // Old brokers send no message.
@@ -82,4 +82,9 @@ impl ConsumerGroups {
             outcome => outcome,
         }
     }
+}
+
+/// Kafka answers GROUP_ID_NOT_FOUND both for a missing group and for one of another type. Only the message differs.
+fn is_of_other_type(message: &str) -> bool {
+    message.ends_with("not a consumer group.")
 }

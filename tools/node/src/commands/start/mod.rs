@@ -183,9 +183,10 @@ impl Start {
     ) -> Result<(), Failure> {
         hang_up::stop_at_hang_up()?;
         store.map(store::start).transpose()?;
+        let has_taken_port = self.dev.is_on && ports::is_any_taken(&config);
         // Start HTTP before the logs are opened, so that a long recovery does not look like a stuck broker.
         let (queries, web) =
-            http::start(&config, web, cores.len()).map_err(|failure| self.dev.explain_ports(failure))?;
+            http::start(&config, web, cores.len()).map_err(|failure| dev::explain_ports(failure, has_taken_port))?;
         notices.extend(web.iter().flat_map(OwnWeb::notices));
         START_NOTICES.get_or_init(|| notices::bounded(&notices));
         let started = Instant::now();
@@ -221,7 +222,7 @@ impl Start {
         };
         parent::note_node_runs();
         let outcome = process::run(config, &cores, is_unpinned, log, queries, Box::new(announce), corelane_cold::code);
-        outcome.map_err(|error| self.dev.explain_ports(Failure::new(error.to_string())))
+        outcome.map_err(|error| dev::explain_ports(Failure::new(error.to_string()), has_taken_port))
     }
 }
 

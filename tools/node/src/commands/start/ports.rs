@@ -1,7 +1,7 @@
-//! Tries the addresses that a start would listen on, while the node still runs.
+//! Tries the addresses that a start would listen on.
 
 use std::io::{self, ErrorKind};
-use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, ToSocketAddrs};
 
 use corelane_core::config::BrokerConfig;
 use corelane_server::settings::Settings;
@@ -18,10 +18,20 @@ fn of_http(config: &BrokerConfig) -> Vec<(&'static str, &(String, u16))> {
     all.into_iter().filter_map(|(setting, address)| Some((setting, address?))).collect()
 }
 
+fn all_ports(config: &BrokerConfig) -> Vec<u16> {
+    let http = of_http(config).into_iter().map(|(_, (_, port))| *port);
+    config.listeners.iter().map(|it| it.port).chain(http).collect()
+}
+
 /// The ports of a node with these settings, separated by commas.
 pub(super) fn listed(config: &BrokerConfig) -> String {
-    let http = of_http(config).into_iter().map(|(_, (_, port))| *port);
-    Vec::from_iter(config.listeners.iter().map(|it| it.port).chain(http).map(|port| port.to_string())).join(",")
+    Vec::from_iter(all_ports(config).iter().map(u16::to_string)).join(",")
+}
+
+/// Whether another process listens on one of these ports of localhost.
+pub(super) fn is_any_taken(config: &BrokerConfig) -> bool {
+    let bind = |port| TcpListener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+    all_ports(config).into_iter().any(|port| bind(port).is_err_and(|error| error.kind() == ErrorKind::AddrInUse))
 }
 
 /// `own` lists the ports that the running node will free. Without it, any port in use may be one of them.

@@ -11,7 +11,6 @@ use corelane_server::sys::linux::{block_signals, skip_syncs};
 use corelane_tools::support::broker_settings::BrokerSettings;
 use corelane_tools::support::config_providers;
 use corelane_tools::support::failure::Failure;
-use rustix::io::Errno;
 
 pub(super) use self::ready_file::ReadyFile;
 use self::temporary::TemporaryDirectory;
@@ -72,15 +71,15 @@ impl Dev {
         }
         Ok((Startup::new(config, notices, given), files))
     }
+}
 
-    /// Adds the remedy of `--dev` if a port is in use. The server reports the system's error only as text.
-    pub(super) fn explain_ports(&self, failure: Failure) -> Failure {
-        if !self.is_on || !failure.to_string().contains(&Errno::ADDRINUSE.to_string()) {
-            return failure;
-        }
-        failure.remedy(
-            "--port 0 takes free ports. --override corelane.console.address=HOST:PORT moves only the console, and \
-             corelane.registry.address the registry.",
-        )
+/// Adds the remedy of `--dev` if a port was in use when the start began.
+pub(super) fn explain_ports(failure: Failure, has_taken_port: bool) -> Failure {
+    if !has_taken_port {
+        return failure;
     }
+    failure.remedy(
+        "--port 0 takes free ports. --override corelane.console.address=HOST:PORT moves only the console, and \
+         corelane.registry.address the registry.",
+    )
 }
