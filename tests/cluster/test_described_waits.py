@@ -19,13 +19,11 @@ SMALL_WINDOWS = PATIENT_QUEUES | {
 }
 
 
-@pytest.mark.parametrize("second", ["corelane", "released", "kafka"])
+@pytest.mark.parametrize("second", ["corelane", "kafka"])
 def test_each_leader_is_asked(tmp_path, cluster_toolbox, request, second):
-    kinds = ["corelane", "kafka" if second == "kafka" else "corelane"]
+    kinds = ["corelane", second]
     cluster = Cluster(tmp_path, kinds, cluster_toolbox, controller="corelane", settings=SMALL_WINDOWS)
     request.addfinalizer(cluster.end)
-    if second == "released":
-        cluster.brokers[2].binary = request.getfixturevalue("format_3_program")
     cluster.start()
     for number, broker in cluster.brokers.items():
         topic = f"jobs{number}"

@@ -167,18 +167,6 @@ def test_a_node_reports_its_version_traffic_disk_and_certificate(machines, tmp_p
 
 
 @pytest.mark.full_only
-def test_an_older_node_is_a_warning_and_its_disk_is_known(machines, format_3_program):
-    first, second = machines.add(), machines.add()
-    first.binary = format_3_program
-    first.found()
-    second.join(first)
-    for node in (first, second):
-        until("it is named", lambda node=node: "an older Corelane runs on broker 1" in status(node).stdout)
-        until_equal(lambda node=node: status(node, "--check").returncode, 0)
-        assert report(node)["nodes"][0]["disks"][0]["usable_bytes"] > 0
-
-
-@pytest.mark.full_only
 def test_the_disk_and_the_throttle_of_a_kafka_broker_are_known(tmp_path, cluster_toolbox):
     with Cluster(tmp_path, ["kafka", "corelane"], cluster_toolbox) as cluster:
         kafka = cluster.start().brokers[1]

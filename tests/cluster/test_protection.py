@@ -205,11 +205,11 @@ def test_a_broker_refuses_or_names_the_changes_that_the_controller_of_kafka_woul
 
 @pytest.mark.full_only
 @pytest.mark.parametrize("released", [0, 1], ids=["founder", "newcomer"])
-def test_protected_nodes_of_two_releases_join_and_replace_each_other(machines, identity, released_program, released):
+def test_protected_nodes_of_two_releases_join_and_replace_each_other(machines, identity, format_5_program, released):
     first, second = (machines.add({"authorizer.class.name": AUTHORIZER}) for _ in range(2))
     for machine in machines.all:
         machine.settings |= with_tls(machine, identity) | {"ssl.client.auth": "required"}
-    machines.all[released].binary = released_program
+    machines.all[released].binary = format_5_program
     first.found()
     second.join(first)
     assert "the cluster's nodes" not in second.output()

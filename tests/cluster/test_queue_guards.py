@@ -2,13 +2,12 @@
 
 import pytest
 
-from cluster.test_findings import report, run
 from cluster.test_forming import corelane
 from harness.broker import ApacheKafka, Corelane
 from harness.cluster import Cluster
 from harness.share_queue import PATIENT_QUEUES, Queue, keyed
 from harness.share_session import ACCEPT, RELEASE, ShareSession
-from harness.waiting import until, until_equal
+from harness.waiting import until
 
 pytestmark = pytest.mark.full_only
 
@@ -27,15 +26,6 @@ def await_log(node, words):
     until(words, lambda: words in node.log_path.read_text())
 
 
-def replace(node, program):
-    node.stop()
-    node.binary = program
-
-
-def ignoring_brokers(node):
-    return [it["brokers"] for it in report(node)["findings"] if it["kind"] == "queue_settings_ignored"]
-
-
 @pytest.fixture
 def pair_with(tmp_path, cluster_toolbox):
     made = []
@@ -49,11 +39,9 @@ def pair_with(tmp_path, cluster_toolbox):
         cluster.end()
 
 
-@pytest.mark.parametrize("kind", ["corelane", "kafka"], ids=["released", "kafka"])
-def test_the_settings_and_such_a_broker_exclude_each_other(pair_with, format_3_program, kind):
-    cluster = pair_with(kind)
+def test_the_settings_and_such_a_broker_exclude_each_other(pair_with):
+    cluster = pair_with("kafka")
     ours, other = cluster.brokers.values()
-    other.binary = format_3_program
     cluster.start()
     assert f"broker 2 {OLDER}" in set_order(ours)
     other.stop()
@@ -68,37 +56,6 @@ def test_the_settings_and_such_a_broker_exclude_each_other(pair_with, format_3_p
 
 def test_a_controller_of_kafka_refuses_the_settings(pair_with):
     assert "Unknown group config name" in set_order(pair_with("corelane", "kafka").start().brokers[1])
-
-
-def test_a_broker_that_an_older_controller_admits_is_reported(pair_with, format_3_program):
-    cluster = pair_with("corelane").start()
-    ours, other = cluster.brokers.values()
-    assert set_order(ours) == ""
-    replace(other, format_3_program)
-    cluster.spawn(other)
-    await_log(cluster.controller, "broker 2 is refused")
-    assert ignoring_brokers(ours) == []
-    replace(cluster.controller, format_3_program)
-    cluster.spawn(cluster.controller)
-    other.wait_until_ready()
-    await_log(ours, f"and ignores {IN_USE}")
-    until_equal(lambda: ignoring_brokers(other), [[2]])
-    assert f"{ORDER}=key" in run(ours, "configs describe --entity-type groups")
-    assert "Unknown group config name" in set_order(ours)
-    replace(cluster.controller, Corelane.binary)
-    cluster.restart_controller()
-    assert ignoring_brokers(ours) == [[2]]
-    assert set_order(ours, "none") == ""
-    until_equal(lambda: ignoring_brokers(ours), [])
-
-
-def test_a_downgraded_voter_is_reported_and_blocks_the_settings(machines, format_3_program):
-    first, _, third = machines.form()
-    until_equal(lambda: set_order(first), "")
-    replace(third, format_3_program)
-    third.spawn()
-    until("the voter is named", lambda: any(f"controller 3 {OLDER}" in it.output() for it in machines.all))
-    until("the voter is the reason", lambda: f"voter 3 {OLDER}" in set_order(first))
 
 
 @pytest.mark.parametrize("kind", ["released", "kafka"])

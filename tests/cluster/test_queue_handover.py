@@ -201,22 +201,6 @@ def test_a_group_without_workers_is_handed_over_too(cluster):
         assert finish(member) == [1]
 
 
-@pytest.mark.full_only
-@pytest.mark.parametrize("role", ["leader", "coordinator", "controller"])
-def test_a_node_of_the_last_release_costs_no_order(cluster, released_program, role):
-    (cluster.controller if role == "controller" else cluster.brokers[2]).binary = released_program
-    begin(cluster)
-    if role == "coordinator":
-        cluster.elect(STATE_TOPIC, 2, 1)
-    with cluster.member("first") as first, cluster.member("slow", 2) as slow:
-        assert finish(first) + finish(first) == [0, 1]
-        cluster.elect("jobs", 2, 1)
-        append(cluster, 2, "aa")
-        assert slow.take() == [(2, 2, 1)]
-        cluster.elect("jobs", 1, 2)
-        gets_only_a_new_key(cluster, 1, 4)
-
-
 @pytest.fixture
 def stopped(brokers):
     """A single node that has stopped while a worker held offset 0. Offset 1 has the same key."""

@@ -167,8 +167,8 @@ def test_standby_controllers_are_healthy_and_show_their_state(quorum_with):
 
 @pytest.mark.full_only
 @BOTH_KINDS
-def test_released_brokers_follow_a_new_leader(quorum_with, is_static, released_program, work_on, monkeypatch):
-    monkeypatch.setitem(KINDS, "released", type("ReleasedBroker", (CorelaneBroker,), {"binary": released_program}))
+def test_released_brokers_follow_a_new_leader(quorum_with, is_static, format_5_program, work_on, monkeypatch):
+    monkeypatch.setitem(KINDS, "released", type("ReleasedBroker", (CorelaneBroker,), {"binary": format_5_program}))
     cluster = quorum_with(is_combined=False, is_static=is_static, brokers=["released"] * 3).start()
     work = work_on(cluster, RECORDS_PER_SECOND)
     work.load.next_ack_seconds_max = CHANGE_SECONDS_MAX

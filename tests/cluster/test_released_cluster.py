@@ -10,7 +10,6 @@ import pytest
 from cluster.test_forming import corelane
 from directory.test_released import GROUPS, RELEASED, groups, records, transactional_ids
 from harness.broker import RELEASED_PORTS, Broker, Corelane
-from harness.released import RELEASES
 from harness.stored_settings import check_and_delete_settings, store_settings
 from harness.waiting import until
 
@@ -76,14 +75,12 @@ def test_a_released_cluster_opens_whole(nodes):
 
 
 @pytest.mark.full_only
-@pytest.mark.parametrize("release", RELEASES)
-def test_its_voters_are_upgraded_one_at_a_time_and_go_back(nodes, request, release):
-    released_program = request.getfixturevalue(release)
+def test_its_voters_are_upgraded_one_at_a_time_and_go_back(nodes, format_5_program):
     for node in nodes:
-        node.binary = released_program
+        node.binary = format_5_program
     start(nodes)
     assert_whole(nodes)
-    for program in (Corelane.binary, released_program):
+    for program in (Corelane.binary, format_5_program):
         for node in nodes:
             node.stop()
             node.binary = program

@@ -180,12 +180,11 @@ def obey(cluster, count, restart, *flags):
     return order
 
 
-def test_an_older_cluster_is_upgraded_under_load(machines, format_3_program, work_on):
-    cluster = form(machines, format_3_program)
+def test_a_cluster_of_the_last_release_is_upgraded_by_hand_under_load(machines, format_5_program, work_on):
+    cluster = form(machines, format_5_program)
     cluster.has_had_other_brokers = True
     work = work_on(cluster, 200)
     work.await_progress()
-    assert "older Corelane" in refusal(cluster, "maintenance", 2)
 
     def upgrade(number):
         work.await_progress()
@@ -193,7 +192,7 @@ def test_an_older_cluster_is_upgraded_under_load(machines, format_3_program, wor
         cluster.brokers[number].binary = Corelane.binary
         cluster.brokers[number].start()
 
-    assert sorted(obey(cluster, 3, upgrade)) == [1, 2, 3]
+    assert sorted(obey(cluster, 3, upgrade, "--manual")) == [1, 2, 3]
     until_equal(lambda: leaders(cluster), [1, 2, 3])
     cluster.run("cluster", "restart")
     until_equal(lambda: starts(cluster), [3, 3, 3])

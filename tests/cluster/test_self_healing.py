@@ -204,18 +204,3 @@ def test_a_controller_of_kafka_does_not_ignore_the_setting_silently(cluster_of):
     resource = {"type": 4, "name": "", "configs": [{"name": AFTER, "operation": 0, "value": "1000"}]}
     assert cluster.change("IncrementalAlterConfigs", 1, resources=[resource], validate_only=False).results[0].error == 0
     await_finding(cluster.brokers[1], "healing_blocked", OLDER)
-
-
-@pytest.mark.full_only
-def test_a_downgraded_controller_is_reported(cluster_of, released_program):
-    cluster = cluster_of(1).start()
-    broker = cluster.brokers[1]
-    configure(broker, f"{AFTER}=1000")
-    cluster.controller.stop()
-    cluster.controller.binary = released_program
-    cluster.controller.start()
-    await_finding(broker, "healing_blocked", OLDER)
-    until("the broker logs it", lambda: "self-healing is blocked" in broker.log_path.read_text())
-    assert OLDER in configure(broker, f"{AFTER}=2000", status=1)
-    turn_off(broker)
-    until("the finding ends", lambda: all(it["kind"] != "healing_blocked" for it in report(broker)["findings"]))

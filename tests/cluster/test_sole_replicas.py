@@ -115,10 +115,10 @@ def test_a_move_with_too_few_replicas(cluster, check):
 
 
 @each_check
-def test_such_a_move_under_the_last_release(released_program, tmp_path, cluster_toolbox, request, check):
+def test_such_a_move_under_the_last_release(format_5_program, tmp_path, cluster_toolbox, request, check):
     cluster = Cluster(tmp_path, ["corelane"] * 3, cluster_toolbox, controller="corelane")
     request.addfinalizer(cluster.end)
-    cluster.controller.binary = released_program
+    cluster.controller.binary = format_5_program
     check(cluster.start())
 
 

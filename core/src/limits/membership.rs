@@ -55,3 +55,7 @@ pub const HEARTBEAT_URGENT_MS: u64 = 20;
 pub const CONTROLLED_SHUTDOWN_MS_MAX: u64 = 300_000;
 /// Wait after which the broker logs why it has not stopped yet.
 pub const CONTROLLED_SHUTDOWN_WARNING_MS: u64 = 5_000;
+
+/// A start ends if the active controller's registration is that of a too old program for this long. A controller that
+/// was upgraded replaces its registration right after its election.
+pub const OLD_CONTROLLER_GRACE_MS: u64 = 3_000;

@@ -31,6 +31,7 @@ mod isr_changes;
 pub(crate) mod load;
 pub(crate) mod log_reports;
 pub(crate) mod membership;
+pub(crate) mod old_controller;
 mod shard_pulse;
 mod size_reports;
 mod topic_creation;
@@ -84,6 +85,9 @@ pub(crate) async fn join<S: ShardSys>(
         shard.sys.spawn("heartbeats", heartbeats::send(Rc::clone(shard), Rc::clone(&cluster), registration));
         // The registration is a record of the metadata log, at the offset that is its epoch or after it.
         quorum.published_beyond(Offset(epoch.0)).await;
+        if let Some(why) = old_controller::refusal(shard, quorum).await {
+            return Err(StartError(why));
+        }
         quorum.listen_for_other_leader().await;
         if shard.settings.config.takes_members() {
             assignments::report_losses(shard, &cluster).await;

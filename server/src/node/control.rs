@@ -12,7 +12,7 @@ use corelane_core::metadata::{Endpoint, VoterEndpoint};
 use super::absent_members;
 use super::listeners::{OpenListener, accept_all, listen};
 use crate::cluster::controller_registration::{self, Incarnation};
-use crate::cluster::{self, unusable_log};
+use crate::cluster::{self, old_controller, unusable_log};
 use crate::connection::table::Connections;
 use crate::controller::Controller;
 use crate::controller::decisions::RetakeShortened;
@@ -68,6 +68,9 @@ pub(super) async fn join<S: ShardSys>(
         }
     } else if let Either::Second(why) = first_of(quorum.published_beyond(Offset(0)), quorum.failure()).await {
         return Err(StartError(why));
+    } else {
+        let check = old_controller::end_if_refused(Rc::clone(shard), Rc::clone(quorum), process);
+        shard.sys.spawn("old controller", check);
     }
     super::restart::watch(&connections.services, process);
     Ok((listening, quorum.active_epoch().is_some()))

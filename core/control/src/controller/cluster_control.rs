@@ -22,8 +22,8 @@ use super::requests::{Context, Request, Response, Sender};
 use super::sessions::{Sessions, registered};
 use super::suspects::Suspects;
 use super::{
-    alter_partition, directories, diverged, elections, floor, heartbeats, producer_ids, queues, reassignment,
-    registration, silence, unclean,
+    alter_partition, directories, diverged, elections, floor, heartbeats, old_nodes, producer_ids, queues,
+    reassignment, registration, silence, unclean,
 };
 
 /// Sessions are checked this many times in their timeout, and also when one ends.
@@ -132,6 +132,7 @@ impl ClusterControl {
                 answer(registration::unregister_broker(context, &request), Response::UnregisterBroker)
             }
             Request::ControllerRegistration(request) => {
+                self.warnings.extend(old_nodes::controller_warning(&request));
                 self.warnings.extend(queues::controller_warning(context.image, &request));
                 answer(registration::register_controller(context.image, request), Response::ControllerRegistration)
             }
@@ -173,7 +174,7 @@ impl ClusterControl {
         let has_crashed = registered(context.image, id, request.previous_broker_epoch).is_none();
         let is_repeated = registration::same_incarnation(context.image, &request).is_some();
         let is_warning_due = !is_repeated && self.next_refusal_warning <= context.now;
-        let refusal = is_warning_due.then(|| queues::refusal(context.image, &request)).flatten();
+        let refusal = is_warning_due.then(|| registration::refusal(context.image, &request, sender)).flatten();
         let decided =
             registration::register_broker(context, &self.cluster_id, &mut self.sessions, request, version, sender);
         match decided.1.error_code {

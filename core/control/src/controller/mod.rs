@@ -24,6 +24,7 @@ pub mod log_reports;
 pub mod maintenance;
 mod min_isr;
 pub mod mover;
+mod old_nodes;
 mod only_broker;
 mod operation_error;
 mod operations;
@@ -55,6 +56,7 @@ pub use configs::{ConfigAlteration, ConfigOperation, alter_configs, validate_new
 pub use disk_marks::{METADATA_DISK_FULL, floor_mark, readable_mark};
 pub use elections::{PREFERRED, UNCLEAN, UNCLEAN_DRY_RUN};
 pub use features::{FeatureUpdate, UpgradeType, controller_features, served_levels, update_features};
+pub use old_nodes::leader_refusal;
 pub use only_broker::retake_shortened;
 pub use operations::check_voters;
 pub use queues::check_queue_voters;

@@ -49,7 +49,7 @@ pub fn check_queue_voters(
     Ok(())
 }
 
-/// The reason to refuse a new process. It goes to the log, because the response has no field for it.
+/// The reason to refuse a broker that would ignore a setting in use.
 pub(super) fn refusal(image: &MetadataImage, request: &BrokerRegistrationRequest) -> Option<String> {
     if request.features.iter().any(|it| it.name == FEATURE) {
         return None;

@@ -20,9 +20,9 @@ use corelane_core::protocol::records::{RegisterControllerRecord, UnregisterBroke
 use super::changes::{Cause, Changes};
 use super::log_reports::sends_reports;
 use super::only_broker::{is_only_broker, is_own_broker, retake_all};
-use super::queues;
 use super::requests::{Context, Sender};
 use super::sessions::{Sessions, offset_of_last};
+use super::{old_nodes, queues};
 
 /// From this version on, a registration tells in which epoch the broker stopped cleanly.
 const VERSION_WITH_PREVIOUS_EPOCH: i16 = 3;
@@ -60,6 +60,11 @@ pub(super) fn same_incarnation<'a>(
     (existing.incarnation_id == request.incarnation_id).then_some(existing)
 }
 
+/// The reason to refuse the program of a new process. It goes to the log, because the response has no field for it.
+pub(super) fn refusal(image: &MetadataImage, request: &BrokerRegistrationRequest, sender: Sender) -> Option<String> {
+    old_nodes::broker_refusal(request, sender).or_else(|| queues::refusal(image, request))
+}
+
 /// Registers a new incarnation fenced, with the offset of the first record as its epoch. A known incarnation keeps its
 /// epoch and state; that is how a broker says that a directory works again.
 pub(super) fn register_broker(
@@ -89,7 +94,7 @@ pub(super) fn register_broker(
         Err(ErrorCode::BROKER_ID_NOT_REGISTERED)
     } else if has_rival {
         Err(ErrorCode::DUPLICATE_BROKER_REGISTRATION)
-    } else if same.is_none() && queues::refusal(image, &request).is_some() {
+    } else if same.is_none() && refusal(image, &request, sender).is_some() {
         Err(ErrorCode::UNSUPPORTED_VERSION)
     } else {
         new_registration(image, request, sender)

@@ -8,6 +8,7 @@ mod history;
 mod keys;
 mod maintenance;
 mod mover;
+mod old_nodes;
 mod partitions;
 mod tiering;
 
@@ -15,7 +16,7 @@ use corelane_core::base::{BrokerEpoch, LeaderEpoch, Monotonic, NodeId, Offset, P
 use corelane_core::config::{BrokerConfig, ControllerConfig};
 use corelane_core::metadata::{
     BrokerRegistration, ConfigResource, ConfigResourceKind, ELR_VERSION, METADATA_VERSION, MetadataImage,
-    MetadataRecord, Partition, apply, decode_record, encode_record,
+    MetadataRecord, Partition, apply, decode_record, encode_record, healing,
 };
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{
@@ -196,7 +197,9 @@ impl World {
             broker_registration_request::Feature { name: name.into(), min_supported_version, max_supported_version }
         };
         let mut features = vec![feature(METADATA_VERSION, 7, 30), feature(ELR_VERSION, 0, 1)];
-        features.extend(self.has_reports.then(|| feature(log_reports::FEATURE, 0, 1)));
+        if self.has_reports {
+            features.extend([log_reports::FEATURE, healing::FEATURE].map(|name| feature(name, 0, 1)));
+        }
         let (name, host) = ("L".into(), "h".into());
         BrokerRegistrationRequest {
             broker_id: NodeId(id),
