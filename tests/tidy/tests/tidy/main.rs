@@ -5,6 +5,7 @@ mod comments;
 mod commits;
 mod dependencies;
 mod documents;
+mod error_text;
 mod layers;
 mod sources;
 mod tools;

@@ -21,6 +21,11 @@ use super::message::{
 const ASKS_IF_EXACT: i32 = -2;
 const EXACT: &str = "exact leader epoch";
 
+/// The response has no other field for this token.
+fn says_exact(message: Option<&str>) -> bool {
+    message == Some(EXACT)
+}
+
 /// A request with one operation for each of some partitions of a group.
 pub trait StateRequest: protocol::Request<Response: Weigh + Send> + Send + 'static {
     /// # Panics
@@ -188,7 +193,7 @@ state_request! {
         delivery_complete_count: it.delivery_complete_count
     };
     read it => Outcome::Summary(Summary {
-        is_epoch_exact: it.error_message.as_deref() == Some(EXACT),
+        is_epoch_exact: says_exact(it.error_message.as_deref()),
         state_epoch: StateEpoch(it.state_epoch),
         leader_epoch: LeaderEpoch(it.leader_epoch),
         start: Offset(it.start_offset),

@@ -24,7 +24,7 @@ impl Tiering {
     pub(super) fn of(config: &BrokerConfig, notices: &[Notice]) -> Option<Self> {
         match &config.remote {
             Some(remote) => Some(Self::On(Arc::clone(&remote.store), Evidence::of(config))),
-            None => notices.iter().any(|notice| notice.message.ends_with(TIERING_IS_OFF)).then_some(Self::Off),
+            None => has_unused_settings(notices).then_some(Self::Off),
         }
     }
 
@@ -38,6 +38,11 @@ impl Tiering {
             )),
         }
     }
+}
+
+/// Only the notices tell this. The reader of the settings writes them with the same constant.
+fn has_unused_settings(notices: &[Notice]) -> bool {
+    notices.iter().any(|notice| notice.message.ends_with(TIERING_IS_OFF))
 }
 
 /// Without `may_write`, it only reads.
