@@ -378,8 +378,8 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                     Err(refused) => refused,
                 };
             }
-            if let Response::AwaitsTurn(request) = response {
-                response = Box::pin(self.serve_in_turn(*request)).await;
+            if let Response::AwaitsExcessPermit(request) = response {
+                response = Box::pin(self.serve_with_excess_permit(*request)).await;
             }
             drop(memory);
             self.now = shard.sys.now();
@@ -527,11 +527,13 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
     }
 
     /// Serves a request again, once its response may exceed the pool.
-    async fn serve_in_turn(&self, request: Request) -> Response<S::File> {
+    async fn serve_with_excess_permit(&self, request: Request) -> Response<S::File> {
         let Self { shard, connections, responses, .. } = *self;
         let pause = || shard.sys.sleep_until(shard.sys.now().plus_ms(MEMORY_CHECK_INTERVAL_MS));
-        match first_of(shard.response_budget.turn(pause), responses.until_closed()).await {
-            Either::First(turn) => changes::serve(&connections.services, self.transport, request.with_turn(turn)).await,
+        match first_of(shard.response_budget.excess_permit(pause), responses.until_closed()).await {
+            Either::First(permit) => {
+                changes::serve(&connections.services, self.transport, request.with_excess_permit(permit)).await
+            }
             Either::Second(()) => Response::Close,
         }
     }

@@ -192,7 +192,7 @@ impl<S: ShardSys> ResponseQueue<S> {
             let (pieces, memory) = match response {
                 Response::Nothing => (Vec::new(), None),
                 Response::Frame(pieces, memory) => (pieces, memory),
-                Response::Close | Response::Postponed(_) | Response::AwaitsTurn(_) => {
+                Response::Close | Response::Postponed(_) | Response::AwaitsExcessPermit(_) => {
                     if !slices.is_empty() {
                         // The connection ends either way.
                         let _ = self.transport.send(std::mem::take(&mut slices)).await;

@@ -29,7 +29,7 @@ use corelane_core::protocol::{ApiError, ApiKey, Message, Weigh};
 
 use self::memory_budget::ResponseBudget;
 use self::memory_budget::requests::RequestMemory;
-use self::memory_budget::responses::{Account, Turn};
+use self::memory_budget::responses::{Account, ExcessPermit};
 use self::meter::Meter;
 use self::outcome::Refuse;
 pub(crate) use self::outcome::{Postponed, ServeError, response_or_close};
@@ -82,7 +82,7 @@ pub(crate) struct Request {
     frame_bytes: usize,
     budget: ResponseBudget,
     account: OnceCell<Arc<Account>>,
-    turn: Option<Rc<Turn>>,
+    excess_permit: Option<Rc<ExcessPermit>>,
     /// Known once the body is decoded.
     refuse: Cell<Option<Refuse>>,
     /// See [`Request::rejected`].
@@ -133,7 +133,7 @@ impl Request {
             body: body.with_memory(free_bytes, SERVED_PART_BYTES).into(),
             budget: budget.clone(),
             account: OnceCell::new(),
-            turn: None,
+            excess_permit: None,
             refuse: Cell::new(None),
             unposted: Cell::new(None),
             rejection: None,
@@ -152,7 +152,7 @@ impl Request {
             frame_bytes: 0,
             budget: self.budget.clone(),
             account: OnceCell::new(),
-            turn: None,
+            excess_permit: None,
             refuse: Cell::new(None),
             unposted: Cell::new(None),
             rejection: None,
@@ -219,14 +219,14 @@ impl Request {
 
     /// The account for the parts of the response. Only a request that may be served twice uses it.
     pub(crate) fn account(&self) -> &Arc<Account> {
-        self.account.get_or_init(|| Arc::new(Account::new(self.budget.pool(), self.turn.is_some())))
+        self.account.get_or_init(|| Arc::new(Account::new(self.budget.pool(), self.excess_permit.is_some())))
     }
 
     /// Charges the rest of the response ahead: before the request changes anything, or waits for long.
     pub(crate) fn reserve(&self, bytes: usize) -> Result<(), ServeError> {
         self.charge(bytes)?;
-        if let Some(turn) = &self.turn {
-            turn.end();
+        if let Some(permit) = &self.excess_permit {
+            permit.end();
         }
         Ok(())
     }
@@ -258,7 +258,7 @@ impl Request {
     pub(crate) fn forwarded_in(self, envelope: &Self) -> Self {
         Self {
             is_forwarded: true,
-            turn: envelope.turn.clone(),
+            excess_permit: envelope.excess_permit.clone(),
             ..self.with_memory(envelope.body.borrow().memory_left())
         }
     }

@@ -7,7 +7,7 @@ use corelane_core::limits::RESPONSE_BYTES_FREE;
 use corelane_core::protocol::wire::{DecodeError, EncodeError, EncodeErrorKind, Reader, Writer};
 use corelane_core::protocol::{ApiError, ApiKey, ErrorCode};
 
-use super::memory_budget::responses::{Stop, Turn};
+use super::memory_budget::responses::{ExcessPermit, Stop};
 use super::response::{Piece, Response, Serving};
 use super::wide::may_use_helpers;
 use super::{LOGGER, Request};
@@ -73,8 +73,8 @@ impl Request {
     }
 
     /// The request, to be served again with the right to exceed the pool of responses.
-    pub(crate) fn with_turn(self, turn: Turn) -> Self {
-        Self { turn: Some(turn.into()), ..self }
+    pub(crate) fn with_excess_permit(self, permit: ExcessPermit) -> Self {
+        Self { excess_permit: Some(permit.into()), ..self }
     }
 
     /// Logs the error, and sends it. Closes the connection if the response has no place for an error, because the
@@ -172,7 +172,7 @@ fn outcome<S: Sys>(sys: &S, answered: Result<Response<S::File>, ServeError>, mut
         ServeError::Memory { bytes, refuse } => Response::Postponed(Box::new(Postponed { request, bytes, refuse })),
         ServeError::Rejected(error, refuse) => return request.refused_wide(sys, Some(refuse), *error),
         ServeError::Abandoned(error) => return request.refused_wide(sys, refuse, *error),
-        ServeError::Stopped(Stop::PoolFull) => Response::AwaitsTurn(Box::new(request)),
+        ServeError::Stopped(Stop::PoolFull) => Response::AwaitsExcessPermit(Box::new(request)),
         ServeError::Stopped(Stop::TooLarge) => {
             let error = request.too_large();
             return request.refused_wide(sys, refuse, error);

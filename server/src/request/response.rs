@@ -28,8 +28,8 @@ pub(crate) enum Response<F> {
     Close,
     /// None yet: the request is to be served again when it has memory.
     Postponed(Box<Postponed>),
-    /// None yet: other responses fill the memory, and the request is to be served again when it has the turn.
-    AwaitsTurn(Box<Request>),
+    /// None yet: other responses fill the memory, so the request is served again once it may exceed the pool.
+    AwaitsExcessPermit(Box<Request>),
 }
 
 impl<F> Response<F> {

@@ -47,7 +47,7 @@ pub(in crate::api) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, reque
         },
         // The Envelope waits for the memory, and passes it on when it is served again.
         Response::Postponed(inner) => Err(Request::lacks_memory::<EnvelopeRequest>(inner.bytes)),
-        Response::AwaitsTurn(_) => Err(ServeError::Stopped(Stop::PoolFull)),
+        Response::AwaitsExcessPermit(_) => Err(ServeError::Stopped(Stop::PoolFull)),
         // After UNSUPPORTED_VERSION a Kafka broker disconnects, and its client sends the request again.
         Response::Close if is_oversized => refuse::<S, EnvelopeRequest>(request, ErrorCode::INVALID_REQUEST),
         // The inner request is malformed. This code distinguishes that from a malformed Envelope.

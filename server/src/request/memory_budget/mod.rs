@@ -21,7 +21,7 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use self::responses::{Account, ResponsePool, Turn};
+use self::responses::{Account, ExcessPermit, ResponsePool};
 use super::waiting_writes::WaitingWrites;
 use crate::task_sync::Mutex;
 
@@ -35,7 +35,7 @@ struct State {
     bytes_held: Cell<usize>,
     response_bytes_max: usize,
     pool: RefCell<Arc<ResponsePool>>,
-    /// Requests that wait for the turn, first come, first served.
+    /// Requests that wait for the [`ExcessPermit`], first come, first served.
     queue: Mutex,
     wide_builder: Mutex,
     waiting_writes: Rc<WaitingWrites>,
@@ -83,9 +83,9 @@ impl ResponseBudget {
     }
 
     /// Waits for the right to exceed the pool.
-    pub(crate) async fn turn<P: Future<Output = ()>>(&self, pause: impl Fn() -> P) -> Turn {
+    pub(crate) async fn excess_permit<P: Future<Output = ()>>(&self, pause: impl Fn() -> P) -> ExcessPermit {
         let _first = self.0.queue.lock().await;
-        self.pool().turn(pause).await
+        self.pool().excess_permit(pause).await
     }
 
     /// Charges a complete response to the pool, if that has room.

@@ -4,8 +4,8 @@
 //! that fails stops the account. Nothing more is built then, and the partial response is never sent:
 //!
 //! - A response that exceeds the limit by itself is refused.
-//! - If other responses fill the pool, the request frees its parts, waits for the [`Turn`], and is served again. The
-//!   request with the turn may exceed the pool, so one request always ends.
+//! - If other responses fill the pool, the request frees its parts, waits for the [`ExcessPermit`], and is served
+//!   again. The request with the permit may exceed the pool, so one request always ends.
 //!
 //! A request that has changed something can be neither refused nor repeated. Its response is charged when it is
 //! complete.
@@ -29,17 +29,17 @@ pub struct ResponsePool {
     /// The size of the pool, and the limit of one response.
     bytes_max: usize,
     bytes_held: AtomicUsize,
-    is_turn_taken: AtomicBool,
+    is_permit_taken: AtomicBool,
 }
 
 /// The right to exceed the pool. One request has it at a time, until its response is built.
-pub(crate) struct Turn(Cell<Option<Arc<ResponsePool>>>);
+pub(crate) struct ExcessPermit(Cell<Option<Arc<ResponsePool>>>);
 
 /// The memory of one response; given back on drop.
 #[derive(Debug)]
 pub struct Account {
     pool: Arc<ResponsePool>,
-    has_turn: bool,
+    has_permit: bool,
     bytes: AtomicUsize,
     stop: OnceLock<Stop>,
 }
@@ -72,31 +72,31 @@ impl ResponsePool {
     }
 
     /// Shards do not notify each other, so this checks after each `pause`.
-    pub(super) async fn turn<P: Future<Output = ()>>(self: Arc<Self>, pause: impl Fn() -> P) -> Turn {
+    pub(super) async fn excess_permit<P: Future<Output = ()>>(self: Arc<Self>, pause: impl Fn() -> P) -> ExcessPermit {
         loop {
-            // The pause comes first, because this shard may just have had the turn.
+            // The pause comes first, because this shard may just have had the permit.
             pause().await;
-            if let Some(turn) = self.try_turn() {
-                return turn;
+            if let Some(permit) = self.try_permit() {
+                return permit;
             }
         }
     }
 
-    fn try_turn(self: &Arc<Self>) -> Option<Turn> {
-        (!self.is_exceeded() && !self.is_turn_taken.swap(true, Relaxed))
-            .then(|| Turn(Cell::new(Some(Arc::clone(self)))))
+    fn try_permit(self: &Arc<Self>) -> Option<ExcessPermit> {
+        (!self.is_exceeded() && !self.is_permit_taken.swap(true, Relaxed))
+            .then(|| ExcessPermit(Cell::new(Some(Arc::clone(self)))))
     }
 }
 
-impl Turn {
+impl ExcessPermit {
     pub(crate) fn end(&self) {
         if let Some(pool) = self.0.take() {
-            pool.is_turn_taken.store(false, Relaxed);
+            pool.is_permit_taken.store(false, Relaxed);
         }
     }
 }
 
-impl Drop for Turn {
+impl Drop for ExcessPermit {
     fn drop(&mut self) {
         self.end();
     }
@@ -108,8 +108,8 @@ fn pooled(bytes: usize) -> usize {
 }
 
 impl Account {
-    pub(crate) fn new(pool: Arc<ResponsePool>, has_turn: bool) -> Self {
-        Self { pool, has_turn, bytes: AtomicUsize::new(0), stop: OnceLock::new() }
+    pub(crate) fn new(pool: Arc<ResponsePool>, has_permit: bool) -> Self {
+        Self { pool, has_permit, bytes: AtomicUsize::new(0), stop: OnceLock::new() }
     }
 
     /// Charges a complete response, whose parts were charged with `parts_bytes`. Returns `None` if unsent responses
@@ -128,7 +128,7 @@ impl Account {
             let level = self.pool.bytes_held.fetch_add(more, Relaxed) + more;
             if before + bytes > self.pool.bytes_max {
                 self.stop.get_or_init(|| Stop::TooLarge);
-            } else if level > self.pool.level_for(before + bytes, true) && !self.has_turn {
+            } else if level > self.pool.level_for(before + bytes, true) && !self.has_permit {
                 self.stop.get_or_init(|| Stop::PoolFull);
             }
         }
@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn a_full_pool_admits_small_responses_and_one_large_one() {
         let pool = ResponsePool::new(LIMIT);
-        let account = |has_turn| Account::new(Arc::clone(&pool), has_turn);
+        let account = |has_permit| Account::new(Arc::clone(&pool), has_permit);
         let unread = Account::of_frame(Arc::clone(&pool), LIMIT, 0);
         let second = account(false);
         assert!(!second.charge(LIMIT / 2));
@@ -185,14 +185,14 @@ mod tests {
         assert!(account(false).charge(RESPONSE_BYTES_FREE));
         drop(second);
 
-        let turn = pool.try_turn();
-        assert!(turn.is_some() && pool.try_turn().is_none());
+        let permit = pool.try_permit();
+        assert!(permit.is_some() && pool.try_permit().is_none());
         let second = account(true);
         assert!(second.charge(LIMIT));
-        drop(turn);
-        assert!(pool.try_turn().is_none(), "the pool is exceeded only once");
+        drop(permit);
+        assert!(pool.try_permit().is_none(), "the pool is exceeded only once");
         drop(unread);
-        assert!(pool.try_turn().is_some());
+        assert!(pool.try_permit().is_some());
     }
 
     #[test]
