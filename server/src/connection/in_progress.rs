@@ -1,4 +1,4 @@
-//! Drives the handlers of overlapping requests that their first poll did not finish.
+//! Drives the handlers of pipelined requests that their first poll did not finish.
 //!
 //! Most of them wait only for the write batcher. The connection keeps these and polls them again after the write, which
 //! saves a task for each. A handler that waits for anything else gets a task.
