@@ -9,7 +9,7 @@ use corelane_core::security::kerberos::{Initiator, KerberosError, Ticket, Ticket
 use crate::files::{check_keytab, settings};
 use crate::handles::{Credential, Failure, Name, SecurityContext, Usage};
 use crate::queues::Queues;
-use crate::{ClientSide, Session, kept};
+use crate::{ClientSide, Session, keytab_tickets};
 
 /// A client, and the host that it connects to.
 pub(crate) type Target = (Arc<Initiator>, String);
@@ -53,7 +53,7 @@ fn ticket_for(target: &Target) -> Result<Ticket, KerberosError> {
     let cached = initiator.cache.as_ref().map(|cache| from_cache(target, cache));
     let ticket = match (cached, &initiator.keytab) {
         (Some(Ok(ticket)), _) => Ok(ticket),
-        (_, Some(_)) => kept::ticket_for(target),
+        (_, Some(_)) => keytab_tickets::ticket_for(target),
         (Some(Err(failure)), None) => Err(failure),
         (None, None) => return Err(KerberosError::fatal(format!("{what}: it has no credentials"))),
     };

@@ -7,7 +7,7 @@ mod accepting;
 mod files;
 mod handles;
 mod initiating;
-mod kept;
+mod keytab_tickets;
 mod krb5;
 mod library;
 mod queues;
