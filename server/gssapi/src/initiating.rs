@@ -12,7 +12,11 @@ use crate::queues::Queues;
 use crate::{ClientSide, Session, keytab_tickets};
 
 /// A client, and the host that it connects to.
-pub(crate) type Target = (Arc<Initiator>, String);
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Target {
+    pub(crate) initiator: Arc<Initiator>,
+    pub(crate) host: String,
+}
 
 /// Codes of `krb5.h`.
 pub(crate) const UNKNOWN_SERVICE: i32 = -1_765_328_377;
@@ -26,7 +30,7 @@ pub fn get_ticket(
     host: String,
     deliver: impl FnOnce(Result<Ticket, KerberosError>) + Send + 'static,
 ) {
-    let target = (initiator, host);
+    let target = Target { initiator, host };
     let key = target.clone();
     // The logins behind a failed one would each wait as long for the KDC.
     let fetch = move |()| ticket_for(&target).inspect_err(|error| QUEUES.fail_waiting(&target, error));
@@ -47,7 +51,7 @@ pub fn check_initiator(initiator: &Initiator) -> Result<(), KerberosError> {
 }
 
 fn ticket_for(target: &Target) -> Result<Ticket, KerberosError> {
-    let (initiator, host) = target;
+    let Target { initiator, host } = target;
     settings()?;
     let what = format!("{} gets no Kerberos ticket for {}/{host}", initiator.name(), initiator.service);
     let cached = initiator.cache.as_ref().map(|cache| from_cache(target, cache));
@@ -74,7 +78,7 @@ fn from_cache(target: &Target, cache: &TicketCache) -> Result<Ticket, Failure> {
         TicketCache::Default => None,
         TicketCache::Named(name) => Some((c"ccache", name.as_str())),
     };
-    let credential = Credential::acquire(target.0.principal.as_deref(), Usage::Initiate, store.as_slice());
+    let credential = Credential::acquire(target.initiator.principal.as_deref(), Usage::Initiate, store.as_slice());
     match begin(target, &credential.map_err(|failure| failure.with_remedy(REMEDY))?, Arc::default()) {
         Ok((ticket, _)) => Ok(ticket),
         Err(failure) if failure.code == TICKET_EXPIRED => Err(failure.with_remedy(REMEDY)),
@@ -84,7 +88,7 @@ fn from_cache(target: &Target, cache: &TicketCache) -> Result<Ticket, Failure> {
 
 /// Returns the first message of a login, and the rest of its ticket's life.
 pub(crate) fn begin(
-    (initiator, host): &Target,
+    Target { initiator, host }: &Target,
     credential: &Credential,
     is_refused: Arc<AtomicBool>,
 ) -> Result<(Ticket, Duration), Failure> {

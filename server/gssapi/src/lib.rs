@@ -32,7 +32,7 @@ struct Session {
 
 struct ClientSide {
     broker: Name,
-    /// Shared with the kept ticket.
+    /// Shared with the cached ticket.
     is_refused: Arc<AtomicBool>,
 }
 
