@@ -10,10 +10,21 @@ use super::Controller;
 use crate::logging::loggers;
 use crate::shard::ShardSys;
 
+/// An entry of the cluster's operations whose changes are logged.
+struct LoggedEntry {
+    name: &'static str,
+    /// The start of the log line.
+    subject: &'static str,
+    last_text: Option<String>,
+}
+
 impl<S: ShardSys> Controller<S> {
     pub(super) async fn heal(self: Rc<Self>) {
         let mut healer = Healer::default();
-        let mut logged = [(STATUS, "self-healing", None::<String>), (OBSTACLE, "self-healing is blocked", None)];
+        let mut logged = [
+            LoggedEntry { name: STATUS, subject: "self-healing", last_text: None },
+            LoggedEntry { name: OBSTACLE, subject: "self-healing is blocked", last_text: None },
+        ];
         while self.is_active() && !self.shard.stopping.get() {
             if !Healer::is_needed(&self.quorum.proposed()) {
                 healer = Healer::default();
@@ -27,15 +38,15 @@ impl<S: ShardSys> Controller<S> {
                 let mut next = before.clone();
                 (next.step(context, &members, &sizes), next)
             });
-            // The next step repeats one that has failed.
+            // If the step has failed, keep the old state, so that the next step repeats it.
             healer = stepped.await.unwrap_or(healer);
             let image = self.quorum.proposed();
-            for (name, subject, last) in &mut logged {
+            for LoggedEntry { name, subject, last_text } in &mut logged {
                 let text = image.operations().get(name);
-                if let Some(text) = text.filter(|_| text != last.as_deref()) {
+                if let Some(text) = text.filter(|_| text != last_text.as_deref()) {
                     tracing::warn!(target: loggers::OPERATIONS, "{subject}: {text}");
                 }
-                *last = text.map(str::to_owned);
+                *last_text = text.map(str::to_owned);
             }
             // Wake the periodic check, which creates the list of diverged partitions.
             if image.operations().get(DIVERGED).is_none() {
