@@ -1,6 +1,6 @@
 //! The active controller, on the control thread. It decides on the proposed image, and answers once that is committed.
 //!
-//! Decisions take [`turns`], so they are ordered as their records are. Its answer, also a refusal, waits until
+//! Decisions hold a [lock](proposing), so they are ordered as their records are. Its answer, also a refusal, waits until
 //! the [quorum](crate::quorum) has committed everything that the decision has seen. If the disk refuses an earlier
 //! change, the decision has seen a state that never came to be, and is made again. If the leadership ends first, the
 //! answer is NOT_CONTROLLER.
@@ -20,8 +20,8 @@ mod keys;
 mod maintenance;
 mod operations;
 pub(crate) mod pacing;
+mod proposing;
 mod timers;
-mod turns;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -40,7 +40,7 @@ use corelane_core::protocol::messages::{BrokerRegistrationRequest, ElectLeadersR
 
 use self::admin_queue::{AdminQueue, Precedence};
 use self::decisions::{Change, Inputs};
-use self::turns::{job, typed};
+use self::proposing::{job, typed};
 use crate::catalog::broker_resource;
 use crate::cluster::controller_registration::Incarnation;
 use crate::failover::Failover;

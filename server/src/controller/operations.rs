@@ -12,7 +12,7 @@ use corelane_core::protocol::ApiError;
 
 use super::Controller;
 use super::decisions::Decided;
-use super::turns::{job, typed};
+use super::proposing::{job, typed};
 use crate::logging::loggers;
 use crate::shard::ShardSys;
 use crate::shard::errors::{ChangeError, Changed};

@@ -12,7 +12,7 @@ use corelane_core::metadata::MetadataRecord;
 use corelane_core::protocol::records::NoOpRecord;
 
 use super::Controller;
-use super::turns::{Proposed, job, typed};
+use super::proposing::{Proposed, job, typed};
 use crate::logging::loggers;
 use crate::shard::ShardSys;
 use crate::shard::calls::ChangeToken;

@@ -2,7 +2,7 @@
 
 from .mistake import Check, Edit, Mistake, Suite
 
-ACTIVE = "server/src/controller/turns.rs"
+ACTIVE = "server/src/controller/proposing.rs"
 HEARTBEATS = "core/control/src/controller/heartbeats.rs"
 REGISTRATION = "core/control/src/controller/registration.rs"
 
