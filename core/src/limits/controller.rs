@@ -9,7 +9,7 @@ pub const METADATA_CHANGE_RECORDS_MAX: usize = 10_000;
 /// ACLs that one DeleteAcls response lists. An ACL counts once for each filter that matches it.
 pub const DELETED_ACLS_LISTED_MAX: usize = 10 * METADATA_CHANGE_RECORDS_MAX;
 
-/// Administrative requests that wait for their turn at the controller. Further ones get REQUEST_TIMED_OUT.
+/// Administrative requests that wait in the queue of the controller. Further ones get REQUEST_TIMED_OUT.
 pub const CONTROLLER_QUEUE_MAX: usize = 4_096;
 
 /// Periodic elections in one decision, as in Kafka.

@@ -28,7 +28,7 @@ pub const DECISION_PARTITIONS_PER_MS: u64 = 10;
 pub const DECISION_ATTEMPTS_MAX: usize = 10;
 
 /// If an attempt took less than this, heartbeats wait for the next one, so that nothing changes meanwhile.
-pub const DRAFT_IN_TURN_MS_MAX: u64 = 500;
+pub const DRAFT_UNDER_LOCK_MS_MAX: u64 = 500;
 
 /// Comparisons of a filter with an ACL in one DeleteAcls request.
 pub const ACL_COMPARISONS_MAX: usize = 5_000_000;

@@ -72,7 +72,7 @@ pub(crate) trait Change<S: ShardSys>: Send + Sync + 'static {
         false
     }
 
-    /// The longest wait for its turn, if that is positive.
+    /// The longest wait in the queue of administrative requests, if that is positive.
     fn timeout_ms(&self) -> i32 {
         0
     }

@@ -15,7 +15,8 @@ use crate::logging::loggers;
 use crate::shard::ShardSys;
 
 impl<S: ShardSys> Controller<S> {
-    /// The caller has the permit of the queue, and no turn. It keeps half of the time until its deadline.
+    /// The caller has the permit of the queue, and not the decision lock. It keeps half of the time until
+    /// its deadline.
     pub(super) async fn drain(&self, round: Round, deadline: Option<Monotonic>) {
         let sys = &self.shard.sys;
         let end = deadline.map_or(Monotonic(u64::MAX), |deadline| Monotonic(sys.now().0.midpoint(deadline.0)));

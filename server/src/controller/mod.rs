@@ -1,9 +1,9 @@
 //! The active controller, on the control thread. It decides on the proposed image, and answers once that is committed.
 //!
-//! Decisions hold a [lock](proposing), so they are ordered as their records are. Its answer, also a refusal, waits until
-//! the [quorum](crate::quorum) has committed everything that the decision has seen. If the disk refuses an earlier
-//! change, the decision has seen a state that never came to be, and is made again. If the leadership ends first, the
-//! answer is NOT_CONTROLLER.
+//! Decisions hold a [lock](proposing), so they are ordered as their records are. An answer, also a refusal, waits
+//! until the [quorum](crate::quorum) has committed everything that its decision has seen. If the disk refuses an
+//! earlier change, the decision has seen a state that never came to be, and is made again. If the leadership ends
+//! first, the answer is NOT_CONTROLLER.
 //!
 //! The requests of brokers are decided at once. Those of administrators wait in the [`admin_queue`].
 //!
@@ -69,7 +69,7 @@ pub(crate) struct Controller<S: ShardSys> {
     /// Preferred elections of the timer that wait for earlier ones. `None` while none are in the queue.
     next_elections: RefCell<Option<Vec<TopicPartitions>>>,
     /// Held by the decision that may change `cluster` and the proposed image.
-    turn: Mutex,
+    decision_lock: Mutex,
 }
 
 /// The counts since the start.
@@ -129,7 +129,7 @@ impl<S: ShardSys> Controller<S> {
             queue: AdminQueue::default(),
             round: RefCell::default(),
             next_elections: RefCell::new(None),
-            turn: Mutex::default(),
+            decision_lock: Mutex::default(),
         });
         let first = Proposal { is_atomic: true, may_use_reserve: true };
         let bootstrap = |this: &Self| {

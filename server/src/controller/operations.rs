@@ -26,7 +26,8 @@ enum StepError {
 }
 
 impl<S: ShardSys> Controller<S> {
-    /// Makes a decision of the controller's own, in turn with those of administrators. It may be made several times.
+    /// Makes a decision of the controller's own, in one queue with those of administrators. It may be made
+    /// several times.
     pub(super) async fn step<T: Any + Send>(
         &self,
         decide: impl Fn(&Context<'_>) -> Decided<T> + Clone + Send + 'static,
@@ -82,7 +83,7 @@ impl<S: ShardSys> Controller<S> {
         });
         *mover = stepped.await?;
         self.sizes.borrow_mut().answer = mover.answer;
-        // The step may have waited long for its turn.
+        // The step may have waited long in the queue.
         let changed = match mover.voter_change.take().filter(|_| self.is_active() && self.quorum.members() == seen) {
             Some(VoterChange::Add(request)) => self.quorum.add_voter(&request).await,
             Some(VoterChange::Remove(request)) => self.quorum.remove_voter(&request).await,

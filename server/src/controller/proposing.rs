@@ -1,11 +1,11 @@
 //! Runs decisions, so that none holds the control thread for long.
 //!
-//! The proposed image changes in turns. In its turn, a decision is made, applied and proposed. With many partitions or
-//! records, all but the last step happen on a helper thread.
+//! Only the holder of the decision lock changes the proposed image. It makes a decision, applies it and proposes it.
+//! With many partitions or records, all but the last step happen on a helper thread.
 //!
-//! An administrative decision is first *drafted* on a helper thread, without a turn, so heartbeats and fencing go on.
-//! Its turn only checks that the records still fit, and applies them. Drafts are made one at a time.
-//! A draft that replaces running leaders waits for their [drains](super::drains) before its turn.
+//! An administrative decision is first *drafted* on a helper thread, without the lock, so heartbeats and fencing go on.
+//! Under the lock, it only checks that the records still fit, and applies them. Drafts are made one at a time.
+//! A draft that replaces running leaders waits for their [drains](super::drains) before it takes the lock.
 
 use std::any::Any;
 use std::io;
@@ -17,7 +17,7 @@ use corelane_control::controller::{ClusterControl, Context};
 use corelane_control::quorum::{Basis, Proposal, ProposeError};
 use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::limits::{
-    DECISION_ATTEMPTS_MAX, DECISION_MS_MAX, DECISION_PARTITIONS_PER_MS, DRAFT_IN_TURN_MS_MAX,
+    DECISION_ATTEMPTS_MAX, DECISION_MS_MAX, DECISION_PARTITIONS_PER_MS, DRAFT_UNDER_LOCK_MS_MAX,
     INLINE_DECISION_PARTITIONS_MAX, INLINE_DECISION_RECORDS_MAX,
 };
 use corelane_core::metadata::MetadataRecord;
@@ -54,7 +54,7 @@ pub(super) fn typed<T: Any>(outcome: Outcome) -> T {
 /// The outcome of a draft that no longer fits.
 struct Outdated;
 
-/// A decision after its turn.
+/// A decision that has been proposed, and may not be committed yet.
 pub(super) struct Proposed {
     pub(super) has_records: bool,
     pub(super) commit: Result<Commit, ProposeError>,
@@ -65,8 +65,8 @@ pub(super) struct Proposed {
 pub(super) type NewJob<'a, S> = dyn Fn(&Controller<S>) -> Job + 'a;
 
 impl<S: ShardSys> Controller<S> {
-    /// As [`commit`](Self::commit), in a task of its own. A caller that rests or gives up would otherwise hold up the
-    /// turns, or waste one.
+    /// As [`commit`](Self::commit), in a task of its own. Otherwise a caller that is not polled would keep the
+    /// decision lock, and one that is dropped would waste its decision.
     pub(super) async fn submit(
         self: &Rc<Self>,
         how: Proposal,
@@ -89,7 +89,7 @@ impl<S: ShardSys> Controller<S> {
     ) -> Changed<Outcome> {
         loop {
             let proposed = match precedence {
-                Precedence::AtOnce => self.propose(self.turn.lock().await, how, 0, new_job(self)).await?,
+                Precedence::AtOnce => self.propose(self.decision_lock.lock().await, how, 0, new_job(self)).await?,
                 Precedence::Queued(deadline) => {
                     let permit = self.queue.acquire(&self.shard.sys, &self.quorum, deadline).await?;
                     self.draft_and_propose(&permit, deadline, how, new_job).await?
@@ -111,24 +111,24 @@ impl<S: ShardSys> Controller<S> {
         let mut was_quick = false;
         let mut drained = 0;
         for attempt in 0..DECISION_ATTEMPTS_MAX {
-            // During a large reassignment, some partition changes during every draft. So a quick one is repeated in
-            // its turn.
-            let mut early_turn = if was_quick { Some(self.turn.lock().await) } else { None };
+            // During a large reassignment, some partition changes during every draft. So a quick one is repeated
+            // under the lock.
+            let mut early_guard = if was_quick { Some(self.decision_lock.lock().await) } else { None };
             let begun = self.shard.sys.now();
             let (basis, (records, outcome)) = self.draft(permit, new_job(self)).await?;
-            was_quick = self.shard.sys.now() < begun.plus_ms(DRAFT_IN_TURN_MS_MAX);
+            was_quick = self.shard.sys.now() < begun.plus_ms(DRAFT_UNDER_LOCK_MS_MAX);
             // Replicas may have caught up during the first drain, so that the next draft moves further leaders.
             if attempt <= 1
                 && let Some(round) = Round::before(&basis.image, &records, &|| self.shard.sys.random())
                 && round.partition_count() > drained
             {
                 drained = round.partition_count();
-                early_turn = None;
+                early_guard = None;
                 self.drain(round, deadline).await;
             }
-            let turn = match early_turn {
-                Some(turn) => turn,
-                None => self.turn.lock().await,
+            let guard = match early_guard {
+                Some(guard) => guard,
+                None => self.decision_lock.lock().await,
             };
             if !self.basis()?.extends(&basis) {
                 continue;
@@ -141,7 +141,7 @@ impl<S: ShardSys> Controller<S> {
                     (Vec::new(), Box::new(Outdated))
                 }
             });
-            let proposed = self.propose(turn, how, count, adopt).await?;
+            let proposed = self.propose(guard, how, count, adopt).await?;
             if !proposed.outcome.is::<Outdated>() {
                 return Ok(proposed);
             }
@@ -162,10 +162,10 @@ impl<S: ShardSys> Controller<S> {
         self.queue.in_time(&self.shard.sys, permit, limit_ms, Box::pin(drafting)).await
     }
 
-    /// Makes a decision in its turn, and proposes its records. `drafted` is their number, if that is known.
+    /// Makes a decision under the lock, and proposes its records. `drafted` is their number, if that is known.
     pub(super) async fn propose(
         &self,
-        _turn: MutexGuard,
+        _guard: MutexGuard,
         how: Proposal,
         drafted: usize,
         job: Job,

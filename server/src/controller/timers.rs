@@ -56,7 +56,7 @@ impl<S: ShardSys> Controller<S> {
     async fn fence_and_elect(self: Rc<Self>) {
         while self.is_active() && !self.shard.stopping.get() {
             let check_due = self.failover.check_due.next();
-            let turn = self.turn.lock().await;
+            let guard = self.decision_lock.lock().await;
             let lost = self.failover.take_lost();
             let written =
                 lost.and_then(|it| self.failover.write_reports.borrow().of(it.node, it.broker_epoch).cloned());
@@ -69,7 +69,7 @@ impl<S: ShardSys> Controller<S> {
                 }
             });
             let how = Proposal { is_atomic: false, may_use_reserve: true };
-            let Ok(mut proposed) = self.propose(turn, how, 0, due_work).await else { return };
+            let Ok(mut proposed) = self.propose(guard, how, 0, due_work).await else { return };
             self.elect_after_drain(typed(std::mem::replace(&mut proposed.outcome, Box::new(()))));
             let due = self.clock.run_until(self.cluster.borrow().next_tick(), self.shard.sys.now());
             if proposed.has_records {
@@ -92,7 +92,7 @@ impl<S: ShardSys> Controller<S> {
                 let how = Proposal { is_atomic: true, may_use_reserve: true };
                 let no_op = job(|_, _| (vec![NoOpRecord::default().into()], ()));
                 if let Ok(Proposed { commit: Ok(commit), .. }) =
-                    self.propose(self.turn.lock().await, how, 1, no_op).await
+                    self.propose(self.decision_lock.lock().await, how, 1, no_op).await
                 {
                     let _ = commit.await;
                 }
