@@ -2,12 +2,13 @@
 
 import pytest
 
+from cluster.test_findings import report
 from cluster.test_forming import corelane
 from harness.broker import ApacheKafka, Corelane
 from harness.cluster import Cluster
 from harness.share_queue import PATIENT_QUEUES, Queue, keyed
 from harness.share_session import ACCEPT, RELEASE, ShareSession
-from harness.waiting import until
+from harness.waiting import until, until_equal
 
 pytestmark = pytest.mark.full_only
 
@@ -24,6 +25,10 @@ def set_order(node, value="key"):
 
 def await_log(node, words):
     until(words, lambda: words in node.log_path.read_text())
+
+
+def ignoring_brokers(node):
+    return [it["brokers"] for it in report(node)["findings"] if it["kind"] == "queue_settings_ignored"]
 
 
 @pytest.fixture
@@ -56,6 +61,16 @@ def test_the_settings_and_such_a_broker_exclude_each_other(pair_with):
 
 def test_a_controller_of_kafka_refuses_the_settings(pair_with):
     assert "Unknown group config name" in set_order(pair_with("corelane", "kafka").start().brokers[1])
+
+
+def test_a_broker_that_a_controller_of_kafka_admits_is_reported(pair_with):
+    cluster = pair_with("corelane").start()
+    ours = cluster.brokers[1]
+    assert set_order(ours) == ""
+    cluster.change_controller("kafka")
+    cluster.change_program(2, "kafka")
+    await_log(ours, f"and ignores {IN_USE}")
+    until_equal(lambda: ignoring_brokers(ours), [[2]])
 
 
 @pytest.mark.parametrize("kind", ["released", "kafka"])
