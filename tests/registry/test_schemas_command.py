@@ -367,30 +367,6 @@ def test_lists_are_read_to_their_end(confluent):
     assert confluent.out("schemas", "list").split() == sorted(IN_CONTEXTS)
 
 
-class InheritsSettings(LikeConfluent):
-    """As in commit f29572a, a subject shows the registry's settings too, and only DELETE clears its level."""
-
-    def do_GET(self):
-        level = self.server.level if self.path.startswith("/config/") else None
-        self.answer({"compatibilityLevel": level or "FULL", "normalize": True})
-
-    def do_PUT(self):
-        self.rfile.read(int(self.headers["Content-Length"]))
-        self.answer({})
-
-    def do_DELETE(self):
-        self.server.level = None
-        self.answer({})
-
-
-def test_inherited_settings_do_not_prevent_a_reset(module_brokers):
-    broker = module_brokers.share("corelane-1")
-    with serving(InheritsSettings) as server:
-        server.level = "NONE"
-        cli = Commands(broker.address, f"http://127.0.0.1:{server.server_port}")
-        assert cli.out("schemas", "compatibility", "s", "--reset") == "FULL\n"
-
-
 def test_a_reset_that_would_take_other_settings_along_is_refused(confluent):
     assert "together with alias" in confluent.errors(
         "schemas", "compatibility", "s", "--reset"

@@ -45,7 +45,7 @@ impl Compatibility {
             config => config?,
         };
         let others = config.as_object().into_iter().flatten().filter(|(name, it)| *name != LEVEL && !it.is_null());
-        let mut others: Vec<_> = others.map(|(name, _)| name.as_str()).collect();
+        let others: Vec<_> = others.map(|(name, _)| name.as_str()).collect();
         if others.is_empty() {
             return self.scope.delete(registry, path);
         }
@@ -56,11 +56,6 @@ impl Compatibility {
         let inherited = inherited.transpose()?;
         if Self::clear_level(registry, path, &config[LEVEL], inherited.as_ref())? {
             return Ok(());
-        }
-        // GET may include inherited settings, which stay in effect.
-        others.retain(|name| inherited.as_ref().is_none_or(|it| it[*name] != config[*name]));
-        if others.is_empty() {
-            return self.scope.delete(registry, path);
         }
         let failure = Failure::new(format!("this registry resets the level only together with {}", others.join(", ")));
         Err(failure.remedy(format!("Choose a level with --set, or remove them all with the request DELETE {path}.")))
