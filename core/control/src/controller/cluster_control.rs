@@ -202,7 +202,7 @@ impl ClusterControl {
         elections::awaits_replica(context, &self.logs, request)
     }
 
-    /// The warnings about unclean elections and about older nodes. Take them after each decision.
+    /// The warnings about unclean elections and about nodes that lack a feature. Take them after each decision.
     pub fn take_warnings(&mut self) -> Vec<String> {
         std::mem::take(&mut self.warnings)
     }
