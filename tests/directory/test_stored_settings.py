@@ -1,6 +1,6 @@
 """A setting that a file may no longer have does not stop a start when the metadata log has it.
 
-These are format versions 1, 2 and 4. The others are in cluster/test_released_cluster.py and tiered/test_released_store.py.
+These are format versions 1, 2 and 4. cluster/test_released_cluster.py has 3, and tiered/test_released_store.py has 5.
 """
 
 import pytest
