@@ -18,7 +18,7 @@ COMPACTED = {"cleanup_policy": "compact", "delete_retention_ms": 0, "segment_ms"
 # By time alone, three passes remove a marker: its records go, it gets a delete horizon, and it goes.
 PASSES = 5
 # The value of RUST_LOG that `await_passes` needs.
-LOG_PASSES = "warn,corelane_server::storage::cleaner=info"
+LOG_PASSES = "warn,corelane_server::storage::jobs::compaction=info"
 
 
 def logged(broker: Broker, topic: str, text: str) -> list[str]:

@@ -25,8 +25,6 @@ use crate::sys::Activity;
 use crate::task_sync::{Signal, all_of};
 use crate::transport::encrypted::{HandshakeError, HandshakeQueues};
 
-const LOGGER: &str = "corelane_server::shard::connections";
-
 /// Names a connection among those of its shard.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ConnectionNumber(u64);
@@ -153,7 +151,7 @@ impl<S: ShardSys> Connections<S> {
         for responses in serving {
             let listener = self.shard.settings.tls.get(responses.listener);
             if listener.is_some_and(|listener| responses.transport.has_retired_key(listener)) {
-                tracing::info!(target: LOGGER, "connection closed: {}", HandshakeError::RetiredKey);
+                tracing::info!("connection closed: {}", HandshakeError::RetiredKey);
                 responses.close();
             }
             self.shard.sys.pace().await;
@@ -198,7 +196,7 @@ impl<S: ShardSys> Connections<S> {
             let is_busy = !responses.is_idle() || liveness.waits_for_memory();
             let active_at = if is_busy { now } else { liveness.active_at() };
             if self.idle_ms_max.is_some_and(|ms| active_at.plus_ms(ms) <= now) {
-                tracing::debug!(target: LOGGER, "connection closed: nothing has happened on it for connections.max.idle.ms");
+                tracing::debug!("connection closed: nothing has happened on it for connections.max.idle.ms");
                 responses.close();
             } else {
                 self.schedule_check(number, &responses, active_at);
@@ -217,10 +215,12 @@ impl<S: ShardSys> Connections<S> {
         let serving: Vec<Rc<ResponseQueue<S>>> = self.serving.borrow().values().cloned().collect();
         for responses in serving {
             if for_requests && responses.liveness.is_too_slow(now) {
-                tracing::info!(target: LOGGER, "connection closed: a large request came too slowly while others waited for its memory");
+                tracing::info!("connection closed: a large request came too slowly while others waited for its memory");
                 responses.close();
             } else if for_responses && responses.liveness.reads_too_slowly(now) {
-                tracing::warn!(target: LOGGER, "connection closed: a large response was read too slowly while responses exceeded corelane.response.max.bytes");
+                tracing::warn!(
+                    "connection closed: a large response was read too slowly while responses exceeded corelane.response.max.bytes"
+                );
                 responses.close();
             }
         }

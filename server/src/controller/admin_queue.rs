@@ -9,7 +9,6 @@ use corelane_core::base::Monotonic;
 use corelane_core::limits::{CONTROLLER_QUEUE_MAX, LIVENESS_INTERVAL_MS};
 use corelane_core::protocol::{ApiError, ErrorCode};
 
-use crate::logging::loggers;
 use crate::quorum::Quorum;
 use crate::shard::ShardSys;
 use crate::shard::errors::{ChangeError, Changed};
@@ -90,7 +89,7 @@ impl AdminQueue {
             }
         });
         let why = format!("the controller needs more than {limit_ms} ms for this request; send it in parts");
-        tracing::warn!(target: loggers::CONTROLLER, why, "a request was refused");
+        tracing::warn!(why, "a request was refused");
         Err(ChangeError::Rejected(ApiError::new(ErrorCode::POLICY_VIOLATION, why)))
     }
 }

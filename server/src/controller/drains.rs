@@ -11,7 +11,6 @@ use corelane_core::protocol::messages::ElectLeadersRequest;
 use corelane_core::protocol::messages::elect_leaders_request::TopicPartitions;
 
 use super::Controller;
-use crate::logging::loggers;
 use crate::shard::ShardSys;
 
 impl<S: ShardSys> Controller<S> {
@@ -41,7 +40,7 @@ impl<S: ShardSys> Controller<S> {
             while let Some(partitions) = this.next_elections.replace(Some(Vec::new())).filter(|it| !it.is_empty()) {
                 let request = ElectLeadersRequest { topic_partitions: Some(partitions), ..Default::default() };
                 if let Err(error) = this.decide(Request::ElectLeaders(request), version, Sender::OwnProcess).await {
-                    tracing::debug!(target: loggers::CONTROLLER, %error, "preferred elections wait for the next check");
+                    tracing::debug!(%error, "preferred elections wait for the next check");
                 }
             }
             this.next_elections.take();

@@ -45,7 +45,6 @@ use crate::catalog::broker_resource;
 use crate::cluster::controller_registration::Incarnation;
 use crate::failover::Failover;
 use crate::failover::clock::SessionClock;
-use crate::logging::loggers;
 use crate::quorum::Quorum;
 use crate::shard::errors::Changed;
 use crate::shard::{Shard, ShardSys};
@@ -297,7 +296,6 @@ fn warn_of_ignored_acls(config: &BrokerConfig, image: &MetadataImage) {
     let acls = image.acls.len();
     if acls > 0 && config.authorizer.is_none() {
         tracing::warn!(
-            target: loggers::CONTROLLER,
             acls,
             "the stored ACLs have no effect: authorizer.class.name is not set, so everybody may do everything"
         );

@@ -13,7 +13,6 @@ use corelane_core::protocol::ApiError;
 use super::Controller;
 use super::decisions::Decided;
 use super::proposing::{job, typed};
-use crate::logging::loggers;
 use crate::shard::ShardSys;
 use crate::shard::errors::{ChangeError, Changed};
 
@@ -48,7 +47,7 @@ impl<S: ShardSys> Controller<S> {
             pause_ms = OPERATION_STEP_MS + image.partition_count() as u64 / OPERATION_PARTITIONS_PER_MS;
             let stall = image.operations().get(STALL);
             if let Some(why) = stall.filter(|_| stall != logged.as_deref()) {
-                tracing::warn!(target: loggers::CONTROLLER, why, "a balance or a removal waits");
+                tracing::warn!(why, "a balance or a removal waits");
             }
             logged = stall.map(str::to_owned);
             if !Mover::is_needed(&image) {
@@ -60,7 +59,7 @@ impl<S: ShardSys> Controller<S> {
             } else if let Err(error) = self.move_on(&mut mover).await {
                 if self.is_active() {
                     let why = error.to_string();
-                    tracing::warn!(target: loggers::CONTROLLER, why, "a step of a balance or a removal has failed");
+                    tracing::warn!(why, "a step of a balance or a removal has failed");
                 }
                 pause_ms += MOVE_RETRY_MS;
             }

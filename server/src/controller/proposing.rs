@@ -26,7 +26,6 @@ use corelane_core::protocol::{ApiError, ErrorCode};
 use super::Controller;
 use super::admin_queue::Precedence;
 use super::decisions::Decided;
-use crate::logging::loggers;
 use crate::quorum::{Commit, CommitError};
 use crate::shard::ShardSys;
 use crate::shard::errors::{ChangeError, Changed};
@@ -179,7 +178,7 @@ impl<S: ShardSys> Controller<S> {
         let decide = move |cluster: &mut ClusterControl| {
             let (records, outcome) = job(cluster, &Context::new(&basis.image, &config, now));
             for warning in cluster.take_warnings() {
-                tracing::warn!(target: loggers::CONTROLLER, "{warning}");
+                tracing::warn!("{warning}");
             }
             let events: Vec<_> = records.iter().filter_map(membership_event).collect();
             (basis.prepare(&records, how, wall), events, outcome)
@@ -197,7 +196,7 @@ impl<S: ShardSys> Controller<S> {
         let has_records = !prepared.as_ref().is_ok_and(|records| records.is_empty());
         let commit = prepared.and_then(|records| self.quorum.propose(records));
         for (broker, what) in events.into_iter().filter(|_| commit.is_ok() && takes_members) {
-            tracing::info!(target: loggers::CONTROLLER, %broker, "{what} a broker");
+            tracing::info!(%broker, "{what} a broker");
         }
         Ok(Proposed { has_records, commit, outcome })
     }
@@ -225,7 +224,7 @@ impl Proposed {
             Err(CommitError::NotLeader) => Err(ChangeError::NotController),
             Err(CommitError::Failed(error)) => {
                 if self.has_records {
-                    tracing::error!(target: loggers::CONTROLLER, %error, "metadata change could not be recorded");
+                    tracing::error!(%error, "metadata change could not be recorded");
                 }
                 Err(ChangeError::NotRecorded(error))
             }

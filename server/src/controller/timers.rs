@@ -13,7 +13,6 @@ use corelane_core::protocol::records::NoOpRecord;
 
 use super::Controller;
 use super::proposing::{Proposed, job, typed};
-use crate::logging::loggers;
 use crate::shard::ShardSys;
 use crate::shard::calls::ChangeToken;
 use crate::storage::PartitionKey;
@@ -119,10 +118,9 @@ fn fence_lost(
     let records = cluster.fence_early(context, lost, written);
     if matches!(records.last(), Some(MetadataRecord::BrokerRegistrationChange(_))) {
         let what = if lost.evidence == Some(Evidence::Silent) { "fallen silent" } else { "closed its connection" };
-        tracing::warn!(target: loggers::CONTROLLER, broker = %lost.node, "a broker has {what}, and is fenced");
+        tracing::warn!(broker = %lost.node, "a broker has {what}, and is fenced");
     } else if !records.is_empty() {
         tracing::warn!(
-            target: loggers::CONTROLLER,
             broker = %lost.node,
             "a broker has fallen silent; until its session ends, it keeps only the partitions that could lose records"
         );
@@ -137,7 +135,7 @@ fn tick(cluster: &mut ClusterControl, context: &Context<'_>) -> Vec<MetadataReco
             && change.fenced > 0
         {
             let broker = change.broker_id;
-            tracing::warn!(target: loggers::CONTROLLER, %broker, "a broker has sent no heartbeat for a session, and is fenced");
+            tracing::warn!(%broker, "a broker has sent no heartbeat for a session, and is fenced");
         }
     }
     records

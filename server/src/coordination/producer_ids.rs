@@ -15,8 +15,6 @@ use crate::shard::{Shard, ShardSys};
 use crate::sys::Class;
 use crate::task_sync::{Either, Signal, first_of};
 
-const LOGGER: &str = "corelane_server::shard::producer_ids";
-
 const FULL_DISK_RETRY_MS: u64 = 10_000;
 
 /// The blocks of producer ids that belong to one shard.
@@ -103,7 +101,7 @@ async fn fetch<S: ShardSys>(ids: Rc<ProducerIds<S>>) {
     match ids.shard.call(ids.shard.sys.control(), AllocateProducerIds).await {
         Ok(block) => *ids.next.borrow_mut() = block,
         Err(error) => {
-            tracing::warn!(target: LOGGER, %error, "no block of producer ids");
+            tracing::warn!(%error, "no block of producer ids");
             ids.retry_at.set(ids.shard.sys.now().plus_ms(FULL_DISK_RETRY_MS));
         }
     }

@@ -1,6 +1,6 @@
 //! The broker's loggers, and changes of their levels at run time.
 //!
-//! A logger keeps its name when its code moves.
+//! The logger of an event is the path of its module, unless it is one of [`loggers`].
 
 mod printable;
 pub mod recent;
@@ -13,19 +13,8 @@ use corelane_core::protocol::ApiError;
 
 pub use self::printable::Printable;
 
-/// Loggers whose code has another path than their name says. Users have these names in `RUST_LOG` and in settings of
-/// broker-loggers, so a name stays when its module moves.
-///
-/// The log prints the name with each event. A file that has moved keeps its own in a constant `LOGGER`.
+/// The loggers that are not named after a module, because users select their events by subject.
 pub(crate) mod loggers {
-    /// The retention and compaction of logs.
-    pub(crate) const LOG_CLEANUP: &str = "corelane_server::care";
-    /// Decisions on the metadata.
-    pub(crate) const CONTROLLER: &str = "corelane_server::controller";
-    /// The start of the process.
-    pub(crate) const PROCESS: &str = "corelane_server::process";
-    /// Snapshots of the metadata log.
-    pub(crate) const SNAPSHOTS: &str = "corelane_server::snapshots";
     /// Decisions of the authorizer, under Kafka's name.
     pub(crate) const AUTHORIZER: &str = "kafka.authorizer.logger";
     /// The users who start and cancel operations, and the work of self-healing.
@@ -42,14 +31,16 @@ pub const LOGGERS: &[&str] = &[
     "corelane_server",
     "corelane_server::api",
     "corelane_server::connection",
-    loggers::CONTROLLER,
+    "corelane_server::controller",
     "corelane_server::coordination",
+    "corelane_server::metadata",
     "corelane_server::node",
-    loggers::PROCESS,
-    "corelane_server::shard",
-    loggers::SNAPSHOTS,
+    "corelane_server::quorum",
+    "corelane_server::request",
+    "corelane_server::services",
     "corelane_server::storage",
     "corelane_server::sys",
+    "corelane_server::transport",
     loggers::AUTHORIZER,
 ];
 
@@ -100,16 +91,8 @@ mod tests {
     #[test]
     fn every_logger_has_events() {
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-        let moved = [
-            loggers::AUTHORIZER,
-            loggers::CONTROLLER,
-            loggers::PROCESS,
-            loggers::SNAPSHOTS,
-            loggers::ON_DEMAND,
-            loggers::OPERATIONS,
-            "corelane_server",
-        ];
-        for logger in LOGGERS.iter().filter(|logger| !moved.contains(logger)) {
+        let others = [loggers::AUTHORIZER, loggers::ON_DEMAND, loggers::OPERATIONS, "corelane_server"];
+        for logger in LOGGERS.iter().filter(|logger| !others.contains(logger)) {
             let name = logger.strip_prefix("corelane_server::").unwrap_or_else(|| panic!("{logger}"));
             let is_there = sources.join(format!("{name}.rs")).exists() || sources.join(name).is_dir();
             assert!(is_there, "{logger} names no module");

@@ -20,18 +20,16 @@ use crate::storage::files::directory::remove_topics;
 use crate::storage::files::run_file::CLEAN_SHUTDOWN;
 use crate::sys::Sys;
 
-const LOGGER: &str = "corelane_server::node::first_publication";
-
 /// Deletes the partitions of the `removed` topics in all data directories, and renames the stray ones.
 pub(crate) async fn prepare_directories<S: ShardSys>(shard: &Shard<S>, catalog: &Catalog, removed: &BTreeSet<TopicId>) {
     for root in catalog.start.directories.online().map(|(_, directory)| &directory.path) {
         if let Err(error) = remove_topics(&shard.sys, root, removed).await {
-            tracing::warn!(target: LOGGER, directory = %root.display(), %error, "files of a deleted topic could not be removed");
+            tracing::warn!(directory = %root.display(), %error, "files of a deleted topic could not be removed");
         }
         // A stray that stays does no harm: a new topic of its name finds the other topic id in it.
         if let Err(error) = put_strays_aside(&shard.sys, catalog, root).await {
             let error = WithRemedy(&error);
-            tracing::warn!(target: LOGGER, directory = %root.display(), %error, "directories of unknown partitions could not be put aside");
+            tracing::warn!(directory = %root.display(), %error, "directories of unknown partitions could not be put aside");
         }
     }
 }
@@ -58,7 +56,7 @@ pub(super) async fn put_leftover_aside<S: ShardSys>(sys: &S, root: &Path, name: 
     if let Some(directory) = PartitionDirectory::parse(name)
         && let Err(error) = put_aside(sys, root, name, directory, "this copy is empty or of a deleted topic").await
     {
-        tracing::warn!(target: LOGGER, directory = %root.join(name).display(), %error, "directory could not be put aside");
+        tracing::warn!(directory = %root.join(name).display(), %error, "directory could not be put aside");
     }
 }
 
@@ -71,7 +69,7 @@ pub(super) async fn put_aside<S: Sys>(
 ) -> io::Result<()> {
     let unique = format!("{:016x}{:016x}", sys.random(), sys.random());
     let aside = PartitionDirectory { stage: DirectoryStage::Stray(unique), ..directory }.name();
-    tracing::warn!(target: LOGGER, directory = name, aside, "{why}; its directory is put aside");
+    tracing::warn!(directory = name, aside, "{why}; its directory is put aside");
     sys.rename(root.join(name), root.join(aside)).await
 }
 

@@ -10,7 +10,6 @@ use corelane_core::log::names::{SegmentFile, SegmentFileKind};
 use corelane_core::record::BatchHeader;
 use corelane_core::record::header::HEADER_BYTES;
 
-use crate::logging::loggers;
 use crate::storage::recovery::segment_scan::scan_whole;
 use crate::sys::{OpenMode, Sys};
 
@@ -100,8 +99,11 @@ pub(super) async fn remove_before_gap<S: Sys>(
             let message = format!("segment {first} ends at offset {end}, so it is corrupt or overlaps {second}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
-        tracing::warn!(target: loggers::SNAPSHOTS, from = end.0, to = bases[next].0,
-            "the metadata log has damage or a gap that a snapshot covers, so the segments before it are removed");
+        tracing::warn!(
+            from = end.0,
+            to = bases[next].0,
+            "the metadata log has damage or a gap that a snapshot covers, so the segments before it are removed"
+        );
         // Order: the snapshot is durable before a segment is removed. The recovery removes their indexes.
         sys.sync_directory(directory.to_owned()).await?;
         for base in &bases[..next] {

@@ -35,7 +35,6 @@ use corelane_core::metadata::{
 use corelane_core::protocol::ErrorCode;
 
 use super::segments::{base_of, remove_before_gap, tail_start};
-use crate::logging::loggers;
 use crate::storage::PartitionLog;
 use crate::sys::{OpenMode, Sys};
 use crate::task_sync::Signal;
@@ -125,7 +124,7 @@ impl Snapshots {
             if error.kind() == io::ErrorKind::NotFound {
                 return ErrorCode::SNAPSHOT_NOT_FOUND;
             }
-            tracing::error!(target: loggers::SNAPSHOTS, %error, "snapshot of the metadata log could not be read");
+            tracing::error!(%error, "snapshot of the metadata log could not be read");
             ErrorCode::KAFKA_STORAGE_ERROR
         })
     }
@@ -159,11 +158,11 @@ impl Snapshots {
             if let Some(contents) = contents
                 && let Err(error) = this.write(&log.sys, contents).await
             {
-                tracing::warn!(target: loggers::SNAPSHOTS, %error, "snapshot of the metadata log could not be written; the log is kept meanwhile");
+                tracing::warn!(%error, "snapshot of the metadata log could not be written; the log is kept meanwhile");
             }
             this.cleaned.set(log.sys.now());
             if let Err(error) = this.clean(&log).await {
-                tracing::warn!(target: loggers::SNAPSHOTS, %error, "old snapshots of the metadata log could not be removed");
+                tracing::warn!(%error, "old snapshots of the metadata log could not be removed");
             }
             this.busy.set(false);
             this.idle.raise();
@@ -212,7 +211,7 @@ impl Snapshots {
         let (end_offset, epoch) = id;
         let file = SnapshotFile { end_offset, epoch, bytes, last_contained: position.appended_at };
         self.files.borrow_mut().insert(id, file);
-        tracing::info!(target: loggers::SNAPSHOTS, snapshot = %path.display(), bytes, "snapshot of the metadata log written");
+        tracing::info!(snapshot = %path.display(), bytes, "snapshot of the metadata log written");
         Ok(())
     }
 

@@ -16,7 +16,7 @@ use corelane_core::limits::{
 use super::{ColdCode, Ready};
 use crate::error_hints::StartError;
 use crate::inter_node::access::ClusterAccess;
-use crate::logging::{Logging, loggers};
+use crate::logging::Logging;
 use crate::metrics::queries::MetricsInbox;
 use crate::node;
 use crate::settings::Settings;
@@ -112,7 +112,8 @@ fn warn_of_large_buffers(settings: &Settings) {
     let buffer_bytes = settings.request_memory_bytes_max.saturating_add(settings.cleaner_bytes(&settings.config));
     if let Some(limit_bytes) = settings.machine.memory_bytes.filter(|limit| buffer_bytes > limit / 2) {
         tracing::warn!(
-            target: loggers::PROCESS, buffer_bytes, limit_bytes,
+            buffer_bytes,
+            limit_bytes,
             "queued.max.request.bytes and log.cleaner.dedupe.buffer.size take over half of the memory limit, so the \
              broker may run out of memory; lower or remove these settings, or raise the limit"
         );
@@ -142,16 +143,16 @@ fn run_shards(cores: &[usize], is_unpinned: bool, node: &Arc<Node>) -> Result<()
     if config.io_engine != IoEngine::Epoll {
         match run_with_io_uring(cores, options, node) {
             Err(why) if config.io_engine == IoEngine::Auto => {
-                tracing::warn!(target: loggers::PROCESS, "the broker uses epoll, which is slower than io_uring; {why}");
+                tracing::warn!("the broker uses epoll, which is slower than io_uring; {why}");
             }
             ended => return ended.map_err(|error| StartError(error.to_string())),
         }
     }
     if !options.spin.is_zero() {
-        tracing::warn!(target: loggers::PROCESS, "corelane.spin.us has no effect without io_uring");
+        tracing::warn!("corelane.spin.us has no effect without io_uring");
     }
     if options.zero_copy_sends {
-        tracing::warn!(target: loggers::PROCESS, "corelane.send.zero.copy has no effect without io_uring");
+        tracing::warn!("corelane.send.zero.copy has no effect without io_uring");
     }
     let node = Arc::clone(node);
     let ran = tokio::run_shards(cores, options, move |sys| run_shard(Arc::clone(&node), sys));
@@ -184,14 +185,14 @@ async fn run_shard(node: Arc<Node>, sys: ProcessSys) {
     let stop = async move {
         match stop_requested.await {
             Ok(signal) => {
-                tracing::info!(target: loggers::PROCESS, ?signal, "stopping; another signal ends the broker at once")
+                tracing::info!(?signal, "stopping; another signal ends the broker at once")
             }
-            Err(error) => tracing::error!(target: loggers::PROCESS, %error, "signals cannot be received; stopping"),
+            Err(error) => tracing::error!(%error, "signals cannot be received; stopping"),
         }
         // No restart may follow this stop.
         node::request_stop();
         if let Err(error) = let_stop_signals_end_the_process() {
-            tracing::warn!(target: loggers::PROCESS, %error, "another signal will not end the broker at once");
+            tracing::warn!(%error, "another signal will not end the broker at once");
         }
     };
     let announce = |facts| {

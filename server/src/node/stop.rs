@@ -22,7 +22,6 @@ use crate::storage::files::reserve_file::{Priority, Reserve};
 use crate::storage::files::run_file::CLEAN_SHUTDOWN;
 use crate::task_sync::{Either, all_of, first_of};
 
-const LOGGER: &str = "corelane_server::node";
 const UNCLEAN: &str = "could not be closed cleanly";
 
 /// Stops: no new connections, no new requests, then everything made durable.
@@ -30,7 +29,7 @@ pub(super) async fn close<S: ShardSys>(shard: &Shard<S>, node: &NodeServices<S>)
     let deadline = shard.sys.now().plus_ms(STOP_WAIT_MS_MAX);
     let stopped = all_of(shard.all_shards().map(|to| shard.call(to, StopServing)).collect());
     if let Either::Second(()) = first_of(stopped, shard.sys.sleep_until(deadline)).await {
-        tracing::warn!(target: LOGGER, "requests were still in progress after {STOP_WAIT_MS_MAX} ms; they go unanswered");
+        tracing::warn!("requests were still in progress after {STOP_WAIT_MS_MAX} ms; they go unanswered");
     }
     // Order: the requests of clients may need the controller, and no publication may follow the close of the logs.
     let control = shard.sys.control();

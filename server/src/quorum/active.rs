@@ -9,7 +9,6 @@ use corelane_core::base::NodeId;
 use corelane_core::limits::METADATA_WARNINGS_MAX;
 use corelane_core::protocol::KafkaString;
 
-use super::LOGGER;
 use crate::task_sync::Signal;
 
 /// The active controller, according to this node's replica.
@@ -88,7 +87,7 @@ impl QuorumLeader {
     pub(super) fn note_not_followed(&self, what: &str, why: String) {
         let mut warned = self.warned.borrow_mut();
         if warned.len() < METADATA_WARNINGS_MAX && warned.insert(why.clone()) {
-            tracing::warn!(target: LOGGER, error = %why, "{what}; trying again");
+            tracing::warn!(error = %why, "{what}; trying again");
         }
         self.trouble.replace(Some(why));
     }
@@ -108,7 +107,7 @@ impl QuorumLeader {
     pub(super) fn note_followed(&self) {
         if self.trouble.take().is_some() {
             self.warned.borrow_mut().clear();
-            tracing::info!(target: LOGGER, "the controllers can be reached");
+            tracing::info!("the controllers can be reached");
         }
     }
 }

@@ -14,7 +14,7 @@ use corelane_core::base::{LeaderEpoch, Offset};
 use corelane_core::limits::METADATA_COMMIT_MARK_INTERVAL_MS;
 use corelane_core::metadata::MetadataPosition;
 
-use super::{LOGGER, Quorum, store};
+use super::{Quorum, store};
 use crate::shard::{Shard, ShardSys};
 
 fn path<S: ShardSys>(shard: &Shard<S>) -> PathBuf {
@@ -43,7 +43,7 @@ pub(super) async fn keep<S: ShardSys>(quorum: Rc<Quorum<S>>) {
         }
         written = end_offset;
         if let Err(error) = shard.sys.replace_file(&path(shard), format!("{end_offset} {epoch}\n").into()).await {
-            tracing::debug!(target: LOGGER, %error, "the committed offset of the metadata log could not be written");
+            tracing::debug!(%error, "the committed offset of the metadata log could not be written");
         }
         shard.sys.sleep_until(shard.sys.now().plus_ms(METADATA_COMMIT_MARK_INTERVAL_MS)).await;
     }

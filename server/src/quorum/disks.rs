@@ -11,7 +11,7 @@ use corelane_core::limits::{FULL_DISK_REPORT_MS_MAX, FULL_DISK_RESIGNATION_INTER
 use corelane_core::protocol::messages::{BrokerHeartbeatRequest, FetchRequest};
 use corelane_core::replication::NO_ROOM_BYTES;
 
-use super::{LOGGER, Quorum};
+use super::Quorum;
 use crate::shard::ShardSys;
 use crate::storage::append::stall::unless_stalled;
 
@@ -97,7 +97,7 @@ impl<S: ShardSys> Quorum<S> {
             return outcome;
         }
         tracing::warn!(
-            target: LOGGER, path = %settings.data_directory.display(),
+            path = %settings.data_directory.display(),
             "a write to this disk has taken broker.session.timeout.ms; other nodes do the work of this one until it \
              ends. Check the disk"
         );

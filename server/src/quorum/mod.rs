@@ -69,8 +69,6 @@ use crate::shard::{Shard, ShardSys};
 use crate::storage::files::checkpoints::CheckpointOffsets;
 use crate::task_sync::{LocalBoxFuture, Mutex, Signal, first_of};
 
-const LOGGER: &str = "corelane_server::cluster::membership";
-
 /// Resolves when the log is committed up to its end at the time of a proposal. Dropping it cancels nothing.
 pub(crate) type Commit = LocalBoxFuture<'static, Result<Offset, CommitError>>;
 
@@ -208,7 +206,7 @@ impl<S: ShardSys> Quorum<S> {
             let role = status.role.as_str();
             let epoch = status.epoch.0;
             let leader = status.leader.map(|id| id.0);
-            tracing::info!(target: LOGGER, role, epoch, leader, "this node has a new role in the metadata quorum");
+            tracing::info!(role, epoch, leader, "this node has a new role in the metadata quorum");
         }
         self.advanced.raise();
     }
@@ -327,7 +325,7 @@ impl<S: ShardSys> Quorum<S> {
 
     /// Ends the node after an error that needs an operator.
     pub(crate) fn fail(&self, why: String) {
-        tracing::error!(target: LOGGER, %why, "this broker leaves the cluster");
+        tracing::error!(%why, "this broker leaves the cluster");
         *self.fault.borrow_mut() = Some(why);
         self.failed.raise();
     }

@@ -24,7 +24,7 @@ use corelane_core::protocol::messages::{DescribeQuorumRequest, FetchRequest};
 
 use super::other_keys::has_other_keys;
 use super::start::unusable;
-use super::{LOGGER, Quorum, store};
+use super::{Quorum, store};
 use crate::error_hints::StartError;
 use crate::inter_node::channel::within;
 use crate::shard::ShardSys;
@@ -155,7 +155,7 @@ impl<S: ShardSys> Quorum<S> {
         let address = address.map(|Address { host, port }| format!(" {host} {port}")).unwrap_or_default();
         let write = self.write_mark(OTHER_QUORUM, format!("{witness}{address}\n"));
         if let Err(error) = within(&self.shard.sys, self.config().request_timeout_ms, write).await {
-            tracing::warn!(target: LOGGER, %error, "{OTHER_QUORUM} cannot be written; do not start this node again as it is");
+            tracing::warn!(%error, "{OTHER_QUORUM} cannot be written; do not start this node again as it is");
         }
     }
 

@@ -10,7 +10,7 @@ use corelane_control::quorum::{Address, Outbound, QuorumRequest, QuorumResponse,
 use corelane_core::limits::{CONTROLLER_LOGIN_MS_MIN, LEADERLESS_WARNING_MS, QUORUM_IDLE_CONNECTIONS_MAX};
 use corelane_core::protocol::ApiKey;
 
-use super::{LOGGER, Quorum};
+use super::Quorum;
 use crate::inter_node::access::{RIGHTS, lacks_right};
 use crate::inter_node::channel::{Channel, within};
 use crate::shard::ShardSys;
@@ -120,7 +120,7 @@ impl<S: ShardSys> Quorum<S> {
             Some((trouble, _)) if failing.contains(&(to.clone(), discriminant(&trouble))) => {}
             Some((trouble, why)) if failing.len() < QUORUM_IDLE_CONNECTIONS_MAX => {
                 failing.push((to.clone(), discriminant(&trouble)));
-                tracing::warn!(target: LOGGER, voter = %to, error = %why, "a request to a voter has failed; trying again");
+                tracing::warn!(voter = %to, error = %why, "a request to a voter has failed; trying again");
             }
             Some(_) => {}
         }

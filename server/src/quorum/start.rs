@@ -31,7 +31,7 @@ use corelane_core::metadata::{METADATA_TOPIC_NAME, Voter, VoterEndpoint};
 use corelane_core::protocol::KafkaString;
 
 use super::store::{self, LogState, MetadataStore, QUORUM_STATE, open_log};
-use super::{LOGGER, Quorum, commit_mark, first_files, sender, unfinished_write};
+use super::{Quorum, commit_mark, first_files, sender, unfinished_write};
 use crate::error_hints::{StartError, WithRemedy};
 use crate::metadata::METADATA_PARTITION;
 use crate::metadata::first_publication::forget_clean_stop;
@@ -71,9 +71,9 @@ impl<S: ShardSys> Quorum<S> {
             self.open_as_controller(config).await?;
             match self.status().voters {
                 0 if settings.config.cluster.bootstrap_servers.is_empty() => {
-                    tracing::warn!(target: LOGGER, "this node knows no voter; set controller.quorum.bootstrap.servers");
+                    tracing::warn!("this node knows no voter; set controller.quorum.bootstrap.servers");
                 }
-                2 => tracing::warn!(target: LOGGER, "{TWO_VOTERS}"),
+                2 => tracing::warn!("{TWO_VOTERS}"),
                 _ => {}
             }
         } else {

@@ -33,8 +33,6 @@ use crate::storage::recovery::open;
 use crate::storage::{PartitionLog, State};
 use crate::task_sync::Mutex;
 
-const LOGGER: &str = "corelane_server::cluster::metadata_store";
-
 pub(super) const QUORUM_STATE: &str = "quorum-state";
 
 pub(super) struct MetadataStore<S: ShardSys> {
@@ -176,7 +174,7 @@ impl<S: ShardSys> MetadataStore<S> {
             let changed = self.change_durably(change).await;
             if let (Err(error), false) = (&changed, self.is_failing.replace(changed.is_err())) {
                 let error = WithRemedy(error);
-                tracing::error!(target: LOGGER, %error, "the metadata log cannot be written, so this node does not count as a voter");
+                tracing::error!(%error, "the metadata log cannot be written, so this node does not count as a voter");
             }
             return changed.map_err(|error| self.classify(error));
         }
@@ -184,7 +182,7 @@ impl<S: ShardSys> MetadataStore<S> {
             && let Err(error) = self.change(change).await
             && self.takes_copies.replace(false)
         {
-            tracing::warn!(target: LOGGER, %error, "the copy of the metadata log could not be written; the next start fetches the rest again");
+            tracing::warn!(%error, "the copy of the metadata log could not be written; the next start fetches the rest again");
         }
         Ok(())
     }
@@ -209,7 +207,7 @@ impl<S: ShardSys> MetadataStore<S> {
             LogChange::Truncate(offset) => {
                 // A full disk may have no room for the mark, and the truncation may be what frees some.
                 if let Err(error) = self.mark(UnfinishedWrite::Append(offset)).await {
-                    tracing::debug!(target: LOGGER, %error, "the metadata log is truncated without a mark");
+                    tracing::debug!(%error, "the metadata log is truncated without a mark");
                 }
                 self.change(change).await?;
             }
@@ -287,7 +285,7 @@ impl<S: ShardSys> MetadataStore<S> {
         let Some(range) = found.range else { return Ok(Bytes::new()) };
         let len = usize::try_from(range.whole_bytes).unwrap_or(0);
         self.partition.sys.read_at(&range.file, range.position, len).await.map_err(|error| {
-            tracing::error!(target: LOGGER, %error, "the metadata log could not be read for another node");
+            tracing::error!(%error, "the metadata log could not be read for another node");
             ErrorCode::KAFKA_STORAGE_ERROR
         })
     }

@@ -6,7 +6,7 @@ use corelane_core::metadata::KRAFT_VERSION;
 use corelane_core::protocol::messages::{AddRaftVoterRequest, ApiVersionsRequest, RemoveRaftVoterRequest};
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 
-use super::{Commit, CommitError, LOGGER, Quorum};
+use super::{Commit, CommitError, Quorum};
 use crate::inter_node::channel::within;
 use crate::shard::ShardSys;
 use crate::task_sync::{Either, first_of};
@@ -33,7 +33,7 @@ impl<S: ShardSys> Quorum<S> {
         let levels = versions.supported_features.iter().find(|feature| feature.name == KRAFT_VERSION);
         let levels = levels.map_or(0..=0, |feature| feature.min_version..=feature.max_version);
         let commit = self.change_voters(|replica| replica.add_voter(request, levels))?;
-        tracing::info!(target: LOGGER, voter = request.voter_id, %address, "adding a voter");
+        tracing::info!(voter = request.voter_id, %address, "adding a voter");
         if request.ack_when_committed { self.await_change(commit).await } else { Ok(()) }
     }
 
@@ -41,7 +41,7 @@ impl<S: ShardSys> Quorum<S> {
     /// The request is refused, or the change is not committed in time.
     pub(crate) async fn remove_voter(&self, request: &RemoveRaftVoterRequest) -> Result<(), ApiError> {
         let commit = self.change_voters(|replica| replica.remove_voter(request))?;
-        tracing::info!(target: LOGGER, voter = request.voter_id, "removing a voter");
+        tracing::info!(voter = request.voter_id, "removing a voter");
         self.await_change(commit).await
     }
 

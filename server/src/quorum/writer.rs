@@ -11,7 +11,7 @@ use corelane_core::base::Offset;
 use corelane_core::limits::RESUME_INTERVAL_MS;
 
 use super::store::AppendFailure;
-use super::{Commit, LOGGER, Quorum};
+use super::{Commit, Quorum};
 use crate::error_hints::WithRemedy;
 use crate::shard::ShardSys;
 
@@ -72,7 +72,7 @@ impl<S: ShardSys> Quorum<S> {
             if let Err(error) = &written {
                 if !has_warned {
                     let error = WithRemedy(error);
-                    tracing::error!(target: LOGGER, %error, "quorum-state cannot be written, so this node does not vote");
+                    tracing::error!(%error, "quorum-state cannot be written, so this node does not vote");
                 }
                 self.drive(Replica::write_failed);
                 self.pause().await;

@@ -18,7 +18,6 @@ use corelane_core::replication::{LeaderOffsets, ReplicatedRecords};
 
 use super::peer::Peer;
 use crate::inter_node::channel::within;
-use crate::logging::loggers;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionLog;
 
@@ -34,7 +33,7 @@ pub(crate) async fn cleaned_by_others<S: ShardSys>(shard: &Shard<S>, log: &Parti
         match within(&shard.sys, CLEANED_QUERY_MS_MAX, ask(shard, log, &partition, replica)).await {
             Ok(cleaned) => lowest = lowest.min(cleaned),
             Err(error) => {
-                tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %replica, %error,
+                tracing::warn!(partition = %log.name, %replica, %error,
                     "tombstones and markers are kept for a replica; if it is gone for good, run `corelane cluster move --from {replica}`");
                 return Offset(0);
             }

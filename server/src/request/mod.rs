@@ -37,8 +37,6 @@ use self::peer::{Origin, Peer};
 use self::response::{Piece, Response};
 use crate::storage::transactions::marker_requests::Unposted;
 
-const LOGGER: &str = "corelane_server::api";
-
 /// The APIs whose responses grow with the state, and are charged only when they are complete. Each has another bound.
 const CHARGED_WHEN_COMPLETE: [ApiKey; 12] = [
     // One group.

@@ -10,7 +10,6 @@ use corelane_core::protocol::{ApiError, ApiKey, ErrorCode};
 use super::memory_budget::responses::{ExcessPermit, Stop};
 use super::response::{Piece, Response, Serving};
 use super::wide::may_use_helpers;
-use super::{LOGGER, Request};
 use crate::sys::Sys;
 
 /// Encodes the response that refuses a whole request, from its body, its version and the header of the response.
@@ -97,7 +96,7 @@ impl Request {
         let api = self.key.name();
         let version = self.version;
         let client = self.client_id.as_deref().unwrap_or_default();
-        tracing::warn!(target: LOGGER, api, version, client, "{error}");
+        tracing::warn!(api, version, client, "{error}");
         let body = self.body.borrow().clone();
         let mut headers = [(); 3].map(|()| self.encode_header(version).ok()).into_iter().flatten();
         // The Java client ignores the code of these responses.
@@ -182,11 +181,11 @@ fn outcome<S: Sys>(sys: &S, answered: Result<Response<S::File>, ServeError>, mut
             request.refused(None, &request.too_large())
         }
         ServeError::Decode(error) => {
-            tracing::info!(target: LOGGER, api, version, client, %error, "malformed request");
+            tracing::info!(api, version, client, %error, "malformed request");
             Response::Close
         }
         ServeError::Encode(error) => {
-            tracing::error!(target: LOGGER, api, version, client, %error, "answer could not be encoded");
+            tracing::error!(api, version, client, %error, "answer could not be encoded");
             Response::Close
         }
     })

@@ -12,7 +12,6 @@ use corelane_core::config::LogCleanupConfig;
 use corelane_core::limits::{CLEANER_ROUND_MS_MAX, CLEANER_ROUND_MS_MIN, PRODUCER_ROUND_MS, RESUME_INTERVAL_MS};
 
 use super::Services;
-use crate::logging::loggers;
 use crate::replication::compaction::cleaned_by_others;
 use crate::shard::calls::WriteCheckpoints;
 use crate::shard::topology::FIRST_SHARD;
@@ -55,7 +54,7 @@ async fn retain_log<S: ShardSys>(services: &Services<S>, log: &Rc<PartitionLog<S
     if !services.shard.awaits_settings_of(log.key.topic)
         && let Err(error) = log.apply_retention().await
     {
-        tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %error, "old segments could not be deleted");
+        tracing::warn!(partition = %log.name, %error, "old segments could not be deleted");
     }
     services.following.report_log_start(log);
     log.expire_cut_files().await;
@@ -84,7 +83,7 @@ async fn clean_round<S: ShardSys>(services: &Services<S>, directory: usize, conf
     shard.try_to_catch_up().await;
     // Recovery treats offset gaps above the checkpointed recovery point as data loss, so checkpoint it first.
     if let Err(error) = shard.call(FIRST_SHARD, WriteCheckpoints(directory, CheckpointScope::All)).await {
-        tracing::warn!(target: loggers::LOG_CLEANUP, logs = dirty_logs.len(), %error, "log is not cleaned: its recovery point could not be written down");
+        tracing::warn!(logs = dirty_logs.len(), %error, "log is not cleaned: its recovery point could not be written down");
         return false;
     }
     let deadline = shard.sys.now().plus_ms(CLEANER_ROUND_MS_MAX);
@@ -127,7 +126,7 @@ async fn clean_log<S: ShardSys>(
     match cleaned {
         Ok(was_cleaned) => was_cleaned,
         Err(error) => {
-            tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %error, "log could not be cleaned");
+            tracing::warn!(partition = %log.name, %error, "log could not be cleaned");
             false
         }
     }
@@ -143,7 +142,7 @@ async fn dirty_logs<S: ShardSys>(shard: &Shard<S>, directory: usize) -> Vec<(Wea
         match log.dirty().await {
             Ok(dirty) => found.extend(dirty.map(|dirty| (Rc::downgrade(&log), dirty))),
             Err(error) => {
-                tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %error, "log could not be looked at")
+                tracing::warn!(partition = %log.name, %error, "log could not be looked at")
             }
         }
     }

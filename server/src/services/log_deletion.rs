@@ -24,8 +24,6 @@ use crate::storage::recovery::unusable::is_unusable_log;
 use crate::storage::{PartitionKey, PartitionLog, State};
 use crate::sys::Class;
 
-const LOGGER: &str = "corelane_server::shard::log_deletion";
-
 /// A log that has left its shard, and whose directory is still to be renamed.
 struct Deletion<S: ShardSys> {
     key: PartitionKey,
@@ -175,9 +173,9 @@ impl<S: ShardSys> Services<S> {
         for renamed in renamed {
             match renamed {
                 _ if !is_kept => self.remove_files(name.clone(), renamed),
-                Ok(folder) => tracing::warn!(target: LOGGER, folder = %folder.display(),
+                Ok(folder) => tracing::warn!(folder = %folder.display(),
                     "an offline replica has moved to another broker; its files are kept"),
-                Err(error) => tracing::warn!(target: LOGGER, partition = %name, %error,
+                Err(error) => tracing::warn!(partition = %name, %error,
                     "an offline replica has moved to another broker; the next start puts its files aside"),
             }
         }
@@ -187,7 +185,7 @@ impl<S: ShardSys> Services<S> {
         let sys = self.shard.sys.clone();
         self.shard.sys.spawn_as(Class::Background, "delete log", async move {
             if let Err(error) = async { remove_tree(&sys, renamed?).await }.await {
-                tracing::error!(target: LOGGER, partition = %name, %error, "files of a deleted topic could not be removed");
+                tracing::error!(partition = %name, %error, "files of a deleted topic could not be removed");
             }
         });
     }

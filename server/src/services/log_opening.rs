@@ -42,8 +42,6 @@ use crate::storage::{PartitionKey, PartitionLog};
 use crate::sys::Class;
 use crate::task_sync::{all_of, for_each_at_most};
 
-const LOGGER: &str = "corelane_server::shard::metadata_updates";
-
 /// A log, or the index of its data directory and why it could not be opened.
 pub(super) type Opened<S> = Result<Rc<PartitionLog<S>>, (usize, io::Error)>;
 
@@ -117,7 +115,7 @@ impl<S: ShardSys> Services<S> {
         let mut late = wanted.iter().filter(|(key, _)| self.shard.partitions.is_being_opened(*key));
         if let Some((key, topic)) = late.next() {
             let (partition, others) = (topic.partition_name(key.index), late.count());
-            tracing::warn!(target: LOGGER, %partition, others, "log is slow to open; it is served once it is open");
+            tracing::warn!(%partition, others, "log is slow to open; it is served once it is open");
         }
     }
 
@@ -189,7 +187,7 @@ impl<S: ShardSys> Services<S> {
         self.shard.partitions.end_opening(*key);
         match opened {
             Ok(log) if self.shard.partitions.opened(Rc::clone(log)) => {
-                tracing::warn!(target: LOGGER, partition = %log.name, "log opened after all");
+                tracing::warn!(partition = %log.name, "log opened after all");
             }
             Ok(_) => {}
             Err((directory_index, error)) => {
@@ -400,7 +398,7 @@ impl<S: ShardSys> Services<S> {
             self.shard.catalog().start.late_openings.fetch_add(1, Ordering::Release);
         } else if is_first {
             let error = WithRemedy(error);
-            tracing::error!(target: LOGGER, partition = %name, %error, "log could not be opened");
+            tracing::error!(partition = %name, %error, "log could not be opened");
         }
     }
 }

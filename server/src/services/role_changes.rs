@@ -34,8 +34,6 @@ use crate::shard::partitions::DueRoles;
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::sys::Class;
 
-const LOGGER: &str = "corelane_server::shard::role_changes";
-
 /// The open logs of a shard whose role may change with a publication.
 #[derive(Default)]
 pub(super) struct ChangedRoles {
@@ -252,7 +250,7 @@ impl<S: ShardSys> Services<S> {
         if let Err(error) = written
             && !was_delayed
         {
-            tracing::error!(target: LOGGER, partition = %log.name, %error, "the new leadership could not be taken over");
+            tracing::error!(partition = %log.name, %error, "the new leadership could not be taken over");
         }
     }
 

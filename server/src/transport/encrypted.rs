@@ -22,8 +22,6 @@ use crate::sys::{Sys, is_zero_copy_receive};
 use crate::task_sync::{Either, Progress, Semaphore, first_of};
 use crate::tls::{PrincipalError, TlsListener};
 
-const LOGGER: &str = "corelane_server::connection::transport::encrypted";
-
 /// First byte of a record with handshake messages. Each TLS client begins with one.
 const HANDSHAKE_RECORD: u8 = 22;
 
@@ -118,7 +116,7 @@ impl<E: Engine> Encrypted<E> {
                     return (Ok(buffer.len() - len), buffer);
                 }
                 if let Err(error) = decrypted {
-                    tracing::info!(target: LOGGER, why = %error, "connection closed: TLS");
+                    tracing::info!(why = %error, "connection closed: TLS");
                     return (Err(error.into()), buffer);
                 }
                 if session.has_ended() {

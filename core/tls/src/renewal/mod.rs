@@ -24,7 +24,6 @@ use super::stores::ReadFile;
 
 /// The settings that name files.
 pub const STORE_LOCATIONS: [&str; 2] = ["ssl.keystore.location", "ssl.truststore.location"];
-const LOGGER: &str = "corelane_server::tls::renewal";
 
 static IN_USE: Mutex<Vec<Weak<dyn Renew>>> = Mutex::new(Vec::new());
 
@@ -161,7 +160,7 @@ impl<T: Send + Sync + 'static> Renewable<T> {
         }
         *lock(&self.current) = (Arc::new(config), Arc::new(certificates));
         if let Some(listener) = self.purpose.name() {
-            tracing::info!(target: LOGGER, %listener, "new connections get the renewed certificate and trust store");
+            tracing::info!(%listener, "new connections get the renewed certificate and trust store");
         }
         Ok(())
     }
@@ -257,7 +256,7 @@ pub fn renew_changed(read_file: ReadFile<'_>, now: Timestamp) {
 }
 
 fn warn(error: &str) {
-    tracing::warn!(target: LOGGER, %error, "the stores cannot be renewed; the old certificates stay in use");
+    tracing::warn!(%error, "the stores cannot be renewed; the old certificates stay in use");
 }
 
 /// The certificates in use, one for each name.

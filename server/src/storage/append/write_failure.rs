@@ -35,8 +35,6 @@ use crate::storage::{PartitionLog, State};
 use crate::sys::Sys;
 use crate::task_sync::LocalBoxFuture;
 
-const LOGGER: &str = "corelane_server::storage::write_failure";
-
 /// Catches up with the metadata, and returns whether the shard's logs have the newest settings of a topic.
 pub(crate) type ConfirmSettings = Rc<dyn Fn(TopicId) -> LocalBoxFuture<'static, bool>>;
 
@@ -101,7 +99,7 @@ impl<S: Sys> PartitionLog<S> {
     /// The caller is the task that takes from the append queue, so nothing is appended meanwhile.
     pub(in crate::storage) async fn write_failed(self: &Rc<Self>, what: &str, error: &io::Error) {
         let error = WithRemedy(error);
-        tracing::error!(target: LOGGER, partition = %self.name, %error, "{what} failed");
+        tracing::error!(partition = %self.name, %error, "{what} failed");
         self.change_state(State::Serving, State::Paused);
         self.write_failure.needs_reopen.set(true);
         self.machine.borrow_mut().write_failed();
@@ -121,7 +119,7 @@ impl<S: Sys> PartitionLog<S> {
         *self.write_failure.message.borrow_mut() = answer.message;
         if let Err(error) = self.try_reopen().await {
             let (partition, every_ms) = (&self.name, RESUME_INTERVAL_MS);
-            tracing::warn!(target: LOGGER, %partition, %error, every_ms, "takes no records until the log can be opened again");
+            tracing::warn!(%partition, %error, every_ms, "takes no records until the log can be opened again");
         }
         self.high_watermark_moved();
     }
@@ -160,7 +158,7 @@ impl<S: Sys> PartitionLog<S> {
                 if self.state.get() == State::Paused
                     && let Err(error) = self.apply_retention_while_paused().await
                 {
-                    tracing::debug!(target: LOGGER, partition = %self.name, %error, "old segments could not be deleted; tried again");
+                    tracing::debug!(partition = %self.name, %error, "old segments could not be deleted; tried again");
                 }
                 self.stall.is_probing.set(true);
                 let probed = self.check_free_space().await;
@@ -176,7 +174,7 @@ impl<S: Sys> PartitionLog<S> {
             self.write_failure.is_lasting.set(reopened.is_err());
             self.write_failure.lacks_space.set(reopened.as_ref().is_err_and(lacks_space));
             reopened?;
-            tracing::warn!(target: LOGGER, partition = %self.name, "log opened again after a failed write");
+            tracing::warn!(partition = %self.name, "log opened again after a failed write");
             // The state is no longer `Paused` if a sync has failed meanwhile, or the log is being closed.
             self.change_state(State::Paused, State::Serving);
             Ok(())

@@ -38,8 +38,6 @@ use crate::storage::{PartitionLog, State};
 use crate::sys::{Class, OpenMode, Sys};
 use crate::task_sync::LocalBoxFuture;
 
-const LOGGER: &str = "corelane_server::storage::cleaner";
-
 /// Longest that a throttled pass sleeps before it checks whether it may go on.
 const THROTTLE_STEP_MS: u64 = 100;
 /// The backoff after a failed pass, so that other logs get cleaned.
@@ -293,7 +291,7 @@ impl<S: Sys> PartitionLog<S> {
             Err(PassError::Damaged(error)) => {
                 self.cleaning.is_damaged.set(true);
                 self.cleaning.retry_at.set(self.sys.now().plus_ms(CLEANER_DAMAGE_RETRY_MS));
-                tracing::error!(target: LOGGER, partition = %self.name, %error, "log cannot be cleaned any more; it is served as it is");
+                tracing::error!(partition = %self.name, %error, "log cannot be cleaned any more; it is served as it is");
                 Ok(true)
             }
             Err(PassError::Failed(error)) => {
@@ -354,7 +352,7 @@ impl<S: Sys> PartitionLog<S> {
         self.cleaning.cleaned_to.set(Some(end));
         self.cleaning.is_damaged.set(false);
         let (from, took_ms) = (cleanable.from.0, self.sys.now().since_ns(begun) / 1_000_000);
-        tracing::info!(target: LOGGER, partition = %self.name, from, to = end.0, keys, bytes_before, bytes_after, took_ms, "log cleaned");
+        tracing::info!(partition = %self.name, from, to = end.0, keys, bytes_before, bytes_after, took_ms, "log cleaned");
         Ok(())
     }
 

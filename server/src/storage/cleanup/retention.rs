@@ -34,8 +34,6 @@ use crate::storage::{PartitionKey, PartitionLog, State};
 use crate::sys::{Class, Sys};
 use crate::task_sync::{Either, LocalBoxFuture, first_of};
 
-const LOGGER: &str = "corelane_server::storage::retention";
-
 /// Records of a partition to delete.
 #[derive(Clone, Copy, Debug)]
 pub struct DeleteRecordsItem {
@@ -192,7 +190,7 @@ impl<S: Sys> PartitionLog<S> {
             }
             let start = this.machine.borrow().log_start();
             if let Err(error) = this.remove_segments_below(start).await {
-                tracing::warn!(target: LOGGER, partition = %this.name, %error, "segments or leader epochs below the log's start could not be removed; tried again");
+                tracing::warn!(partition = %this.name, %error, "segments or leader epochs below the log's start could not be removed; tried again");
             }
         });
     }
@@ -229,9 +227,9 @@ impl<S: Sys> PartitionLog<S> {
             self.writer.sync_directory().await?;
             self.is_removal_unsynced.set(false);
             if self.machine.borrow().is_remote(self.machine.borrow().segments()[0].base.plus(-1)) {
-                tracing::info!(target: LOGGER, partition = %self.name, base_offset = base.0, "local segment deleted; its remote copy stays");
+                tracing::info!(partition = %self.name, base_offset = base.0, "local segment deleted; its remote copy stays");
             } else {
-                tracing::info!(target: LOGGER, partition = %self.name, base_offset = base.0, "segment below the log's start deleted");
+                tracing::info!(partition = %self.name, base_offset = base.0, "segment below the log's start deleted");
             }
             if was_full {
                 remove_all(&self.sys, deleted).await?;
@@ -277,7 +275,7 @@ impl<S: Sys> PartitionLog<S> {
                 sys.sleep_until(due.min(sys.now().plus_ms(DELETED_FILES_CHECK_INTERVAL_MS))).await;
             }
             if let Err(error) = remove_all(&sys, deleted).await {
-                tracing::warn!(target: LOGGER, partition = %name, %error, "files of a deleted segment could not be removed; the next start will");
+                tracing::warn!(partition = %name, %error, "files of a deleted segment could not be removed; the next start will");
             }
         });
         Ok(())

@@ -23,7 +23,6 @@ use crate::storage::recovery::segment_scan::scan_whole;
 use crate::storage::recovery::unusable::unusable_log;
 use crate::sys::{OpenMode, Sys};
 
-const LOGGER: &str = "corelane_server::storage::segment_swap";
 const SWAP_REMEDY: &str = "move the .swap files out of the directory if the segments that they replace are still there";
 
 /// A segment whose files are complete and synced, as `.cleaned`.
@@ -164,7 +163,7 @@ pub(in crate::storage) async fn finish_interrupted<S: Sys>(sys: &S, directory: &
     for (base, gap) in gaps {
         check_last_batch(sys, directory, &files, base, gap).await?;
     }
-    tracing::info!(target: LOGGER, directory = %directory.display(), swaps = swap.swaps.len(), "finishing an interrupted cleaning");
+    tracing::info!(directory = %directory.display(), swaps = swap.swaps.len(), "finishing an interrupted cleaning");
     // Order: each step is on the device before the next begins.
     remove_durably(sys, directory, &swap.incomplete).await?;
     if let Some((first, end)) = span {

@@ -19,8 +19,6 @@ use corelane_core::log::{OffsetCheckpoint, PreviousRun};
 use super::reserve_file::{Priority, Reserve};
 use crate::sys::Sys;
 
-const LOGGER: &str = "corelane_server::storage::checkpoints";
-
 pub(crate) const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
 const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
@@ -211,7 +209,7 @@ async fn read<S: Sys>(sys: &S, root: &Path, name: &str) -> io::Result<OffsetChec
         OffsetCheckpoint::parse(text).map_err(|error| error.to_string())
     });
     Ok(parsed.await.unwrap_or_else(|error| {
-        tracing::warn!(target: LOGGER, file = name, %error, "checkpoint is corrupt and not used");
+        tracing::warn!(file = name, %error, "checkpoint is corrupt and not used");
         OffsetCheckpoint::default()
     }))
 }

@@ -18,8 +18,6 @@ use crate::storage::{PartitionKey, PartitionLog, State};
 use crate::sys::Sys;
 use crate::task_sync::GroupCommit;
 
-const LOGGER: &str = "corelane_server::storage::directory";
-
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 
 /// Makes sure that the directory exists and belongs to this topic. A directory of another topic that had the same name
@@ -42,7 +40,7 @@ pub(in crate::storage) async fn ensure_owned<S: Sys>(
                 let stage = DirectoryStage::Stray(unique(sys));
                 let aside = PartitionDirectory { topic: topic.to_owned(), partition: key.index, stage };
                 let aside = root.join(aside.name());
-                tracing::warn!(target: LOGGER, directory = %directory.display(), topic_id = %found.topic_id, aside = %aside.display(),
+                tracing::warn!(directory = %directory.display(), topic_id = %found.topic_id, aside = %aside.display(),
                     "directory belongs to another topic and is put aside");
                 sys.rename(directory.to_owned(), aside).await?;
             }

@@ -12,8 +12,6 @@ use crate::storage::writer::LogWriter;
 use crate::sys::Sys;
 use crate::task_sync::Mutex;
 
-const LOGGER: &str = "corelane_server::storage::leader_epoch_file";
-
 pub(in crate::storage) const FILE_NAME: &str = "leader-epoch-checkpoint";
 
 /// The file of one partition.
@@ -34,7 +32,7 @@ impl LeaderEpochFile {
     pub(crate) async fn read<S: Sys>(sys: &S, directory: &Path) -> io::Result<LeaderEpochs> {
         let Some(bytes) = sys.read_file(directory.join(FILE_NAME)).await? else { return Ok(LeaderEpochs::default()) };
         Ok(LeaderEpochs::parse(&String::from_utf8_lossy(&bytes)).unwrap_or_else(|error| {
-            tracing::warn!(target: LOGGER, directory = %directory.display(), %error, "leader epochs are corrupt; those of the batches are used");
+            tracing::warn!(directory = %directory.display(), %error, "leader epochs are corrupt; those of the batches are used");
             LeaderEpochs::default()
         }))
     }

@@ -15,8 +15,6 @@ use super::reserve_file::{Priority, Reserve};
 use super::segments::path_of;
 use crate::sys::{OpenMode, Sys};
 
-pub(in crate::storage) const LOGGER: &str = "corelane_server::storage::log_files";
-
 /// Open files of one segment.
 struct SegmentFiles<S: Sys> {
     log: Option<S::File>,

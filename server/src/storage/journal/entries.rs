@@ -19,7 +19,7 @@ use corelane_core::partition::SyncTarget;
 use corelane_core::record::StampedBatch;
 
 use super::file::JournalFile;
-use super::{Journal, LOGGER, is_missing};
+use super::{Journal, is_missing};
 use crate::storage::State;
 use crate::storage::files::segments::remove_all;
 use crate::storage::writer::LogWriter;
@@ -215,7 +215,7 @@ impl<S: Sys> LogWriter<S> {
         let Some(token) = self.journaling.token.get() else { return };
         let path = self.files.directory().join(token.file().name());
         if is_missing(&self.sys, path.clone()).await && self.journaling.token.get() == Some(token) {
-            tracing::warn!(target: LOGGER, path = %path.display(),
+            tracing::warn!(path = %path.display(),
                 "another program has removed this file; leave such files alone, because the journal needs them");
             self.journaling.end_token();
         }

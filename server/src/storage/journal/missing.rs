@@ -17,7 +17,6 @@ use corelane_core::log::PreviousRun;
 use corelane_core::log::journal::{Token, file_name};
 use corelane_core::log::names::{DirectoryStage, PartitionDirectory, SegmentFile};
 
-use super::LOGGER;
 use crate::storage::files::segments::remove_all;
 use crate::sys::{DirectoryEntry, OpenMode, Sys};
 use crate::task_sync::for_each_at_most;
@@ -46,13 +45,13 @@ pub(super) async fn settle_tokens<S: Sys>(
     let may_lack_records = previous == PreviousRun::OtherBoot;
     if let Some((folder, journal)) = orphans.next() {
         if !may_lack_records {
-            tracing::warn!(target: LOGGER, path = %root.join(journal).display(),
+            tracing::warn!(path = %root.join(journal).display(),
                 "a journal is missing; the machine has not crashed, so the segments have its records");
         } else if !is_accepted {
             return Err(refusal(root, &journal, folder, orphans.count() + 1));
         }
     } else if may_lack_records && replayed.is_empty() && holders > 0 {
-        tracing::warn!(target: LOGGER, path = %root.display(), logs = holders,
+        tracing::warn!(path = %root.display(), logs = holders,
             "an earlier release has used a journal here, and none is left. That is normal after five idle minutes; but \
              if the directory was copied without its hidden files, strict topics may lack acknowledged records");
     }

@@ -38,8 +38,6 @@ use crate::error_hints::WithRemedy;
 use crate::sys::{Class, OpenMode, Sys};
 use crate::task_sync::{Signal, first_of};
 
-const LOGGER: &str = "corelane_server::storage::journal";
-
 /// Creates the journal's file when a log needs it, takes its checkpoints, and removes it.
 pub(crate) struct Journal<S: Sys> {
     sys: S,
@@ -111,7 +109,7 @@ impl<S: Sys> Journal<S> {
             && self.retry_at.replace(Some(self.sys.now().plus_ms(JOURNAL_RETRY_MS))).is_none()
         {
             let (path, error) = (self.path(), WithRemedy(&error));
-            tracing::warn!(target: LOGGER, path = %path.display(), %error,
+            tracing::warn!(path = %path.display(), %error,
                 "the journal cannot be written; until it can, each strict partition fsyncs its own segment, which is slower");
         }
         while self.remove().await.is_err() && !self.is_stopping.get() {
@@ -149,7 +147,7 @@ impl<S: Sys> Journal<S> {
                 first_of(file.closed(), sleep(RESUME_INTERVAL_MS)).await;
             }
             if is_stuck && !was_stuck && file.has_fenced_log() {
-                tracing::warn!(target: LOGGER, path = %self.path().display(),
+                tracing::warn!(path = %self.path().display(),
                     "the journal keeps the records of a fenced log; once it is full, strict topics are slower until a restart");
             }
             was_stuck = is_stuck;

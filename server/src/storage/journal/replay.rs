@@ -13,8 +13,8 @@ use corelane_core::limits::FILES_AT_ONCE_MAX;
 use corelane_core::log::journal::{self, Destination, JournalContents};
 use corelane_core::log::{PreviousRun, SegmentFileKind};
 
+use super::is_missing;
 use super::missing::{ACCEPTANCE, settle_tokens};
-use super::{LOGGER, is_missing};
 use crate::storage::files::directory::PARTITION_METADATA;
 use crate::storage::files::reserve_file::{Priority, Reserve};
 use crate::storage::files::segments::{path_of, remove_all};
@@ -81,7 +81,7 @@ async fn replay<S: Sys>(sys: &S, root: &Path, name: &str) -> io::Result<bool> {
         )));
     }
     let (replayed, obsolete) = (replayed.get(), entries.len() - replayed.get());
-    tracing::info!(target: LOGGER, path = %path.display(), replayed, obsolete, "journal replayed");
+    tracing::info!(path = %path.display(), replayed, obsolete, "journal replayed");
     Ok(file.len() >= journal::RING_START)
 }
 
@@ -90,7 +90,7 @@ async fn replay_segment<S: Sys>(sys: &S, root: &Path, journal: &Bytes, entries: 
     let Destination { folder, token, segment, .. } = entries[0].0;
     let folder = root.join(folder);
     if is_missing(sys, folder.join(PARTITION_METADATA)).await {
-        tracing::warn!(target: LOGGER, folder = %folder.display(),
+        tracing::warn!(folder = %folder.display(),
             "the journal has records of a log that is gone; if it was moved by hand, it may lack them");
     }
     let opened = async {
@@ -105,7 +105,7 @@ async fn replay_segment<S: Sys>(sys: &S, root: &Path, journal: &Bytes, entries: 
     for run in entries.chunk_by(|(a, bytes), (b, _)| a.position.plus(bytes.len() as u64) == b.position) {
         let position = run[0].0.position;
         if position.0 > sys.len(&log)? {
-            tracing::warn!(target: LOGGER, folder = %folder.display(), segment = segment.0, position = position.0,
+            tracing::warn!(folder = %folder.display(), segment = segment.0, position = position.0,
                 "a segment ends before its entries in the journal begin, so they cannot be replayed");
             break;
         }

@@ -11,8 +11,6 @@ use crate::storage::remote::offsets::Searched;
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::sys::Sys;
 
-const LOGGER: &str = "corelane_server::storage::read";
-
 /// An offset to look up (ListOffsets).
 #[derive(Clone, Copy, Debug)]
 pub struct ListItem {
@@ -187,7 +185,7 @@ async fn search<S: Sys>(log: &Rc<PartitionLog<S>>, item: ListItem) -> Result<Opt
             _ => log.find_max_timestamp(end).await,
         };
         return record.map_err(|error| {
-            tracing::error!(target: LOGGER, partition = %log.name, %error, "log could not be searched");
+            tracing::error!(partition = %log.name, %error, "log could not be searched");
             ErrorCode::KAFKA_STORAGE_ERROR
         });
     }

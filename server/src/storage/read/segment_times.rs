@@ -11,8 +11,6 @@ use super::{LogOrError, readable};
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::sys::Sys;
 
-const LOGGER: &str = "corelane_server::storage::segment_times";
-
 /// A request for first offsets of segments in one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct SegmentsItem {
@@ -28,7 +26,7 @@ pub(crate) async fn segment_offsets<S: Sys>(log: LogOrError<S>, item: SegmentsIt
     let log = readable(log)?;
     let _read_guard = log.segment_lock.read().await;
     let times = log.segment_times().await.map_err(|error| {
-        tracing::error!(target: LOGGER, partition = %log.name, %error, "segments could not be looked at");
+        tracing::error!(partition = %log.name, %error, "segments could not be looked at");
         ErrorCode::KAFKA_STORAGE_ERROR
     })?;
     Ok(times.offsets(item.time, item.count_max))

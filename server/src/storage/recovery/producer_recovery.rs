@@ -20,8 +20,6 @@ use corelane_core::partition::{Recovered, Segment};
 use crate::storage::files::segments::path_of;
 use crate::sys::{OpenMode, Sys};
 
-const LOGGER: &str = "corelane_server::storage::producer_recovery";
-
 /// As [`restore_batches`], after a clean stop. That has usually stored them.
 pub(in crate::storage) async fn restore_batches_of_stop<S: Sys>(
     sys: &S,
@@ -98,7 +96,7 @@ async fn walk<S: Sys>(
         while let Some(found) = walk.next_header() {
             let Ok((batch, header)) = found else {
                 let file = path_of(directory, scan.segment, SegmentFileKind::Log);
-                tracing::warn!(target: LOGGER, file = %file.display(), position = walk.position().0, "no batch where one should begin");
+                tracing::warn!(file = %file.display(), position = walk.position().0, "no batch where one should begin");
                 return Ok(());
             };
             if batch.end > scan.end || batch.base_offset >= producers.known_to() {

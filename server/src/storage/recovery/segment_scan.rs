@@ -23,8 +23,6 @@ use super::unusable::{corruption_remedy, unusable_log};
 use crate::storage::files::segments::{path_of, remove_segments_durably};
 use crate::sys::{OpenMode, Sys};
 
-const LOGGER: &str = "corelane_server::storage::segment_scan";
-
 /// A segment to scan.
 pub(in crate::storage) struct SegmentToScan<'a> {
     pub(in crate::storage) directory: &'a Path,
@@ -228,7 +226,7 @@ impl SegmentToScan<'_> {
         let path = path_of(self.directory, self.base, SegmentFileKind::Log);
         let Damage { kind, position, next_offset, .. } = damage;
         tracing::warn!(
-            target: LOGGER, segment = %path.display(),
+            segment = %path.display(),
             bytes = sys.len(log)?.saturating_sub(position.0),
             next_offset = next_offset.0,
             reason = ?kind,

@@ -14,8 +14,6 @@ use crate::storage::append::AppendError;
 use crate::storage::{PartitionLog, State};
 use crate::sys::Sys;
 
-const LOGGER: &str = "corelane_server::storage::refusal";
-
 /// The error of a log that is refused. The message names the cause and the remedy.
 pub(crate) fn unusable_log(message: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message.into())
@@ -79,7 +77,7 @@ pub(super) fn lost_remote_epochs(folder: &Path) -> io::Error {
 
 /// Logs why a partition is offline.
 pub(crate) fn report_unusable_log(partition: &str, error: &io::Error) {
-    tracing::error!(target: LOGGER, %partition, %error, "log is refused and left as it is; the partition is offline on this broker");
+    tracing::error!(%partition, %error, "log is refused and left as it is; the partition is offline on this broker");
 }
 
 impl<S: Sys> PartitionLog<S> {

@@ -11,8 +11,6 @@ use super::direct_io::DirectWriteError;
 use crate::storage::journal::entries::LogWrite;
 use crate::sys::{Class, Sys};
 
-const LOGGER: &str = "corelane_server::storage::append_task";
-
 /// An append that failed.
 pub(in crate::storage) enum WriteError {
     /// The named step failed. Earlier records are intact, so the log can be opened again.
@@ -144,7 +142,7 @@ impl<S: Sys> LogWriter<S> {
         self.background_snapshots.update(|count| count + 1);
         self.sys.spawn_as(Class::Background, "snapshot", async move {
             if let Err(error) = this.store_producer_snapshot(end, snapshot).await {
-                tracing::warn!(target: LOGGER, partition = %this.name, %error, "producer snapshot could not be written");
+                tracing::warn!(partition = %this.name, %error, "producer snapshot could not be written");
             }
             this.background_snapshots.update(|count| count - 1);
             this.request_sync();

@@ -39,8 +39,6 @@ use crate::storage::files::segments::path_of;
 use crate::sys::{Class, OpenMode, Sys};
 use crate::task_sync::Signal;
 
-const LOGGER: &str = "corelane_server::storage::direct_io";
-
 /// Whether a log may use direct I/O, and the active segment's file while it does.
 pub(in crate::storage) struct DirectIo<S: Sys> {
     is_allowed: Cell<bool>,
@@ -206,7 +204,7 @@ impl<S: Sys> LogWriter<S> {
     }
 
     fn give_up_direct_io(&self, error: &io::Error) {
-        tracing::warn!(target: LOGGER, partition = %self.name, %error, "O_DIRECT does not work here; using buffered writes");
+        tracing::warn!(partition = %self.name, %error, "O_DIRECT does not work here; using buffered writes");
         self.direct_io.is_allowed.set(false);
     }
 

@@ -14,8 +14,6 @@ use crate::storage::State;
 use crate::storage::files::segments::{path_of, remove_all};
 use crate::sys::{OpenMode, Sys};
 
-const LOGGER: &str = "corelane_server::storage::segments";
-
 impl<S: Sys> LogWriter<S> {
     /// Whether enough index entries have come together to write them.
     pub(in crate::storage) fn index_is_due(&self) -> bool {
@@ -91,7 +89,7 @@ impl<S: Sys> LogWriter<S> {
         if reserved > 0
             && let Err(error) = self.files.reserve().write(|| self.reserve_ahead(reserved)).await
         {
-            tracing::warn!(target: LOGGER, partition = %self.name, %error, "no room could be reserved; tried again with the next change");
+            tracing::warn!(partition = %self.name, %error, "no room could be reserved; tried again with the next change");
         }
         Ok(())
     }
@@ -102,7 +100,7 @@ impl<S: Sys> LogWriter<S> {
             // A segment must be able to end on a full disk, so that it can be deleted. Recovery uses an older snapshot
             // then.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {
-                tracing::warn!(target: LOGGER, partition = %self.name, %error, "producer snapshot could not be written; a recovery will take longer");
+                tracing::warn!(partition = %self.name, %error, "producer snapshot could not be written; a recovery will take longer");
                 remove_all(&self.sys, [path_of(self.files.directory(), base, SegmentFileKind::ProducerSnapshot)]).await
             }
             written => written,

@@ -12,11 +12,8 @@ use super::LogWriter;
 use crate::counters::latency::Stage;
 use crate::error_hints::{WithRemedy, lacks_descriptors};
 use crate::storage::State;
-use crate::storage::files::log_files;
 use crate::sys::{Class, Sys};
 use crate::task_sync::Signal;
-
-const LOGGER: &str = "corelane_server::storage::sync";
 
 /// The task that syncs a log.
 #[derive(Default)]
@@ -147,7 +144,7 @@ impl<S: Sys> LogWriter<S> {
         self.retry_sync(|| self.unsynced.sync_names(&self.sys, self.files.directory())).await?;
         // The recovery point waits for the leader epochs that are not written down.
         if let Err(error) = self.write_leader_epochs().await {
-            tracing::warn!(target: LOGGER, partition = %self.name, %error, "leader epochs could not be written down; tried again at the next fsync");
+            tracing::warn!(partition = %self.name, %error, "leader epochs could not be written down; tried again at the next fsync");
         }
         self.stages.add(Stage::Sync, begun, self.sys.now());
         self.unsynced.end_sync();
@@ -174,7 +171,7 @@ impl<S: Sys> LogWriter<S> {
                 Err(error) if lacks_descriptors(&error) && self.state.get() != State::Closed => {
                     if !std::mem::replace(&mut was_logged, true) {
                         let error = WithRemedy(&error);
-                        tracing::warn!(target: log_files::LOGGER, partition = %self.name, %error, "an fsync waits until files can be opened");
+                        tracing::warn!(partition = %self.name, %error, "an fsync waits until files can be opened");
                     }
                 }
                 result => return result,

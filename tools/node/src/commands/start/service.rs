@@ -6,13 +6,11 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-const LOGGER: &str = "corelane::start::service";
-
 /// Sends `READY=1` if `NOTIFY_SOCKET` is set.
 pub(super) fn notify_ready() {
     let Some(name) = std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else { return };
     if let Err(error) = send(&name, b"READY=1") {
-        tracing::warn!(target: LOGGER, "the service manager cannot be told that the broker is ready: {error}");
+        tracing::warn!("the service manager cannot be told that the broker is ready: {error}");
     }
 }
 
