@@ -33,8 +33,7 @@ use crate::security::Access;
 use crate::services::Services;
 use crate::shard::calls::Append;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::PartitionKey;
-use crate::storage::append::{Acks, AppendError, AppendItem, AppendResult, Appended, Incoming};
+use crate::storage::{Acks, AppendError, AppendItem, AppendResult, Appended, Incoming, PartitionKey};
 use crate::sys::Class;
 
 /// The largest batch whose checksum a shard computes itself.

@@ -24,7 +24,7 @@ use crate::request::{Request, ServeError};
 use crate::services::Services;
 use crate::shard::notices::Reader;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::read::ReadResult;
+use crate::storage::ReadResult;
 use crate::subscription::reading::Lease;
 use crate::subscription::table::Taken;
 

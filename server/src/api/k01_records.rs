@@ -24,9 +24,7 @@ use corelane_core::record::legacy::Format;
 use super::k01_down_conversion::{convert, error_code};
 use crate::request::memory_budget::ResponseMemory;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::read::tail_cache::Cached;
-use crate::storage::read::{Range, ReadResult};
-use crate::storage::remote::lookup::RemoteRecords;
+use crate::storage::{Cached, Range, ReadResult, RemoteRecords};
 use crate::subscription::reading::Lease;
 use crate::subscription::table::Taken;
 

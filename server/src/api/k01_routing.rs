@@ -11,8 +11,7 @@ use crate::security::Access;
 use crate::services::Services;
 use crate::shard::listener_view::ListenerView;
 use crate::shard::{ShardCatalog, ShardSys};
-use crate::storage::PartitionKey;
-use crate::storage::read::ReadResult;
+use crate::storage::{PartitionKey, ReadResult};
 use crate::subscription::table::Router;
 
 /// First version whose clients know zstd (KIP-110).

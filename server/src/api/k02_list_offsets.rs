@@ -31,9 +31,7 @@ use crate::request::wide::LIGHT_LOOKUPS_MAX;
 use crate::services::Services;
 use crate::shard::ShardSys;
 use crate::shard::calls::{List, Segments};
-use crate::storage::PartitionKey;
-use crate::storage::read::segment_times::SegmentsItem;
-use crate::storage::read::{ListItem, ListResult, ListTarget};
+use crate::storage::{ListItem, ListResult, ListTarget, PartitionKey, SegmentsItem};
 use crate::sys::Sys;
 use crate::task_sync::collect_paced;
 

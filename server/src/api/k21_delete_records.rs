@@ -24,9 +24,7 @@ use crate::services::Services;
 use crate::shard::calls::{DeleteRecords, WriteCheckpoints};
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::PartitionKey;
-use crate::storage::cleanup::retention::DeleteRecordsItem;
-use crate::storage::files::checkpoints::CheckpointScope;
+use crate::storage::{CheckpointScope, DeleteRecordsItem, PartitionKey};
 use crate::task_sync::{all_of, collect_paced};
 
 /// The offset that stands for the high watermark.

@@ -13,8 +13,7 @@ use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
 use crate::shard::calls::EpochEnds;
-use crate::storage::PartitionKey;
-use crate::storage::read::{EpochEndItem, EpochEndResult};
+use crate::storage::{EpochEndItem, EpochEndResult, PartitionKey};
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: OffsetForLeaderEpochRequest = request.decode()?;

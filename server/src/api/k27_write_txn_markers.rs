@@ -18,13 +18,12 @@ use corelane_core::security::acl::Operation;
 use super::HandlerResult;
 use super::by_owner::for_each_partition;
 use crate::request::Request;
+use crate::request::marker_requests::Watched;
 use crate::request::wide::drop_in_turns;
 use crate::services::Services;
 use crate::shard::ShardSys;
 use crate::shard::calls::{MarkerTimes, WriteMarkers};
-use crate::storage::PartitionKey;
-use crate::storage::append::MarkerItem;
-use crate::storage::transactions::marker_requests::Watched;
+use crate::storage::{MarkerItem, PartitionKey};
 use crate::task_sync::collect_paced;
 
 /// The prefix of a coordinator's client id, in both Apache Kafka and Corelane.

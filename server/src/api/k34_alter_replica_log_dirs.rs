@@ -17,8 +17,7 @@ use super::operation_log::Partitions;
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
-use crate::storage::PartitionKey;
-use crate::storage::moves::table::MoveError;
+use crate::storage::{MoveError, PartitionKey};
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: AlterReplicaLogDirsRequest = request.decode()?;

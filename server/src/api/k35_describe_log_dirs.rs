@@ -17,8 +17,7 @@ use super::HandlerResult;
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::PartitionKey;
-use crate::storage::files::log_directories::LogDirectory;
+use crate::storage::{LogDirectory, PartitionKey};
 use crate::task_sync::{all_of, collect_paced};
 
 /// The bytes of each log, by its topic. A copy also has its lag.

@@ -27,8 +27,7 @@ use crate::services::Services;
 use crate::shard::share_calls::{Acquired, Source};
 use crate::shard::{Shard, ShardSys};
 use crate::share::error_of;
-use crate::storage::PartitionKey;
-use crate::storage::read::tail_cache::Cached;
+use crate::storage::{Cached, PartitionKey};
 
 /// A partition of a response.
 pub(super) struct Row<File> {

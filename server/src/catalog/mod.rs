@@ -29,18 +29,13 @@ use corelane_core::shared_map::SharedMap;
 use corelane_core::telemetry::Subscriptions;
 
 use self::newest::NewestCatalog;
+use crate::request::marker_requests::MarkerRequests;
 use crate::settings::Settings;
 use crate::shared_set::SharedSet;
-use crate::storage::PartitionKey;
-use crate::storage::append::wide_windows::WideWindows;
-use crate::storage::cleanup::clock::SharedClock;
-use crate::storage::cleanup::permits::CleaningPermits;
-use crate::storage::files::log_directories::LogDirectories;
-use crate::storage::files::log_locations::LogLocations;
-use crate::storage::moves::table::LogMoves;
-use crate::storage::remote::memory::NodeDownloads;
-use crate::storage::transactions::marker_requests::MarkerRequests;
-use crate::storage::transactions::producer_limit::ProducerTotal;
+use crate::storage::{
+    CleaningPermits, LogDirectories, LogLocations, LogMoves, NodeDownloads, PartitionKey, ProducerTotal, SharedClock,
+    WideWindows,
+};
 use crate::transport::order::ChangeOrder;
 
 /// A topic with its effective settings.

@@ -27,7 +27,7 @@ use corelane_core::protocol::messages::assign_replicas_to_dirs_request::{Directo
 
 use super::membership::Cluster;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
+use crate::storage::{Availability, CheckpointOffsets};
 use crate::task_sync::{Either, first_of};
 
 /// Logs whose directory is missing or wrong in the metadata: by directory, then by topic.

@@ -13,8 +13,7 @@ use corelane_core::metadata::MetadataImage;
 use corelane_core::metadata::operations::BALANCE;
 
 use crate::shard::{Shard, ShardSys};
-use crate::storage::PartitionKey;
-use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
+use crate::storage::{Availability, CheckpointOffsets, PartitionKey};
 
 #[derive(Default)]
 pub(super) struct DiskBalance {

@@ -11,8 +11,7 @@ use corelane_core::limits::TRAFFIC_ROW_PARTITIONS_MAX;
 
 use crate::shard::calls::PartitionTraffic;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::PartitionKey;
-use crate::storage::files::checkpoints::CheckpointOffsets;
+use crate::storage::{CheckpointOffsets, PartitionKey};
 use crate::task_sync::collect_paced;
 
 pub(crate) async fn traffic_of_shard<S: ShardSys>(shard: &Shard<S>) -> Vec<(PartitionKey, Traffic)> {

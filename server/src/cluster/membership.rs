@@ -26,8 +26,7 @@ use crate::failover::Failover;
 use crate::quorum::Quorum;
 use crate::shard::errors::Changed;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::PartitionKey;
-use crate::storage::files::log_directories::LogDirectories;
+use crate::storage::{LogDirectories, PartitionKey};
 use crate::task_sync::{GroupCommit, Signal};
 
 /// The membership state and the channels to the controllers, on the control thread.

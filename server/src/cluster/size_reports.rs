@@ -17,8 +17,7 @@ use super::membership::Cluster;
 use crate::replication::throttling::is_copy;
 use crate::shard::calls::RemoteReadsFail;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::PartitionKey;
-use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
+use crate::storage::{Availability, CheckpointOffsets, PartitionKey};
 
 /// Sends reports until the node stops.
 pub(super) async fn send<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S>>) {

@@ -13,8 +13,7 @@ use crate::inter_node::peers::Merge;
 use crate::request::pacer::for_each_paced;
 use crate::shard::ShardSys;
 use crate::shard::calls::List;
-use crate::storage::PartitionKey;
-use crate::storage::read::{ListItem, ListTarget};
+use crate::storage::{ListItem, ListTarget, PartitionKey};
 use crate::task_sync::all_of;
 
 /// With these values, ListOffsets returns the high watermark.

@@ -14,10 +14,10 @@ use corelane_core::limits::{LATE_MARKER_KEPT_MS, LIGHT_PARTITIONS_MAX};
 use corelane_core::protocol::ErrorCode;
 
 use super::Coordination;
+use crate::request::marker_requests::Unposted;
 use crate::shard::ShardSys;
 use crate::shard::calls::MarkerTimes;
-use crate::storage::append::MarkerItem;
-use crate::storage::transactions::marker_requests::Unposted;
+use crate::storage::MarkerItem;
 use crate::sys::Class;
 use crate::task_sync::{Either, Signal, Slot, all_of, first_of};
 

@@ -65,9 +65,7 @@ use crate::replication::roles::Leading;
 use crate::replication::strict_transactions::needs_sync;
 use crate::request::memory_budget::responses::Account;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::append::Incoming;
-use crate::storage::read::{self, ReadItem};
-use crate::storage::{PartitionKey, PartitionLog, State};
+use crate::storage::{Incoming, PartitionKey, PartitionLog, ReadItem, State, read};
 use crate::sys::Class;
 use crate::task_sync::{Either, Mutex, Signal, Slot, first_of};
 

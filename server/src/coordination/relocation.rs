@@ -37,10 +37,7 @@ use corelane_core::record::{Batch, EndMarker, ValidBatch};
 
 use crate::shard::calls::{Append, CreateInternalTopic, Read, WriteMarkers};
 use crate::shard::{Shard, ShardSys};
-use crate::storage::PartitionKey;
-use crate::storage::append::{Acks, AppendItem, Incoming, MarkerItem};
-use crate::storage::files::run_file::RunFile;
-use crate::storage::read::ReadItem;
+use crate::storage::{Acks, AppendItem, Incoming, MarkerItem, PartitionKey, ReadItem, RunFile};
 use crate::sys::{Class, OpenMode};
 
 /// Repairs the internal topics on shard 0, before the node accepts connections. If that fails, as on a full disk, the

@@ -22,8 +22,7 @@ use crate::catalog::{Catalog, Topic};
 use crate::inter_node::peer_queue::Replicas;
 use crate::shard::ShardSys;
 use crate::shard::calls::{Transaction, TransactionCall, WriteMarkers};
-use crate::storage::PartitionKey;
-use crate::storage::append::MarkerItem;
+use crate::storage::{MarkerItem, PartitionKey};
 use crate::sys::Class;
 use crate::task_sync::all_of;
 

@@ -32,8 +32,7 @@ use crate::inter_node::peers::Peers;
 use crate::inter_node::retries::Retries;
 use crate::shard::calls::CreateOwnTopics;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::read::{self, ReadItem};
-use crate::storage::{PartitionKey, PartitionLog};
+use crate::storage::{PartitionKey, PartitionLog, ReadItem, read};
 use crate::task_sync::{LockMutex, Mutex};
 
 /// A guess that keeps the read for a few records small. A read returns at least one whole batch.

@@ -15,8 +15,7 @@ use crate::catalog::Topic;
 use crate::inter_node::peers::Merge;
 use crate::shard::ShardSys;
 use crate::shard::calls::Append;
-use crate::storage::PartitionKey;
-use crate::storage::append::{Acks, AppendItem, Incoming};
+use crate::storage::{Acks, AppendItem, Incoming, PartitionKey};
 
 impl<S: ShardSys> DeadLetters<S> {
     /// Writes to the partition with the source's number, modulo the topic's partitions.

@@ -27,7 +27,7 @@ use super::own_pause::PauseGate;
 use crate::request::Request;
 use crate::request::peer::Peer;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::append::{Acks, Incoming};
+use crate::storage::{Acks, Incoming};
 use crate::task_sync::{Signal, first_of};
 
 /// A broker that is suspected, and not fenced yet.

@@ -7,7 +7,7 @@ use corelane_core::telemetry::ClientSoftware;
 
 use crate::request::peer::Peer;
 use crate::shard::partitions::FORCED_REFRESH;
-use crate::storage::append::BEHIND_REFUSAL;
+use crate::storage::BEHIND_REFUSAL;
 
 const JAVA_CLIENT: &str = "apache-kafka-java";
 const FRANZ_GO: &str = "kgo";

@@ -18,8 +18,7 @@ use corelane_core::limits::WRITE_REPORT_INTERVAL_MS;
 use super::own_pause::PauseGate;
 use crate::shard::calls::ReportWrites;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::PartitionKey;
-use crate::storage::append::{Acks, AppendItem, AppendResult};
+use crate::storage::{Acks, AppendItem, AppendResult, PartitionKey};
 use crate::sys::Class;
 
 #[derive(Clone, Copy)]

@@ -15,9 +15,7 @@ use corelane_core::metadata::METADATA_TOPIC_NAME;
 use crate::catalog::Catalog;
 use crate::error_hints::{StartError, WithRemedy, failed};
 use crate::shard::{Shard, ShardSys};
-use crate::storage::PartitionKey;
-use crate::storage::files::directory::remove_topics;
-use crate::storage::files::run_file::CLEAN_SHUTDOWN;
+use crate::storage::{CLEAN_SHUTDOWN, PartitionKey, remove_topics};
 use crate::sys::Sys;
 
 /// Deletes the partitions of the `removed` topics in all data directories, and renames the stray ones.

@@ -12,11 +12,7 @@ use corelane_core::log::partition_metadata::PartitionMetadata;
 
 use super::first_publication::put_aside;
 use crate::catalog::{Catalog, Topic};
-use crate::storage::PartitionKey;
-use crate::storage::files::directory::{PARTITION_METADATA, has_log};
-use crate::storage::files::log_directories::LogDirectory;
-use crate::storage::files::log_locations::Location;
-use crate::storage::moves::folders::{MoveFolder, rename};
+use crate::storage::{Location, LogDirectory, MoveFolder, PARTITION_METADATA, PartitionKey, has_log, rename_folder};
 use crate::sys::Sys;
 
 /// The folders that the moves of one log have left, with the indexes of their data directories.
@@ -116,7 +112,7 @@ impl Leftovers<'_> {
             (Some(live), _) => live,
             (None, Some(copy)) => {
                 let live = copy.root.join(&name);
-                rename(sys, &copy.path(), &live).await?;
+                rename_folder(sys, &copy.path(), &live).await?;
                 sys.sync_directory(copy.root.clone()).await?;
                 live
             }

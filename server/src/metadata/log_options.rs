@@ -12,9 +12,7 @@ use corelane_core::protocol::ErrorCode;
 use super::METADATA_PARTITION;
 use crate::catalog::log_settings;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::PartitionKey;
-use crate::storage::files::checkpoints::Checkpoints;
-use crate::storage::recovery::open::OpenOptions;
+use crate::storage::{Checkpoints, OpenOptions, PartitionKey};
 
 /// The options for the metadata log of this node.
 pub(crate) fn metadata_log<'a, S: ShardSys>(

@@ -14,9 +14,7 @@ use corelane_core::metadata::{Partition, directory};
 
 use crate::catalog::{Catalog, Topic};
 use crate::shard::{Shard, ShardSys};
-use crate::storage::PartitionKey;
-use crate::storage::files::directory::has_log;
-use crate::storage::files::log_locations::Location;
+use crate::storage::{Location, PartitionKey, has_log};
 
 struct Search<'a, S: ShardSys> {
     shard: &'a Shard<S>,

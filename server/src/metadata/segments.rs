@@ -10,7 +10,7 @@ use corelane_core::log::names::{SegmentFile, SegmentFileKind};
 use corelane_core::record::BatchHeader;
 use corelane_core::record::header::HEADER_BYTES;
 
-use crate::storage::recovery::segment_scan::scan_whole;
+use crate::storage::scan_whole;
 use crate::sys::{OpenMode, Sys};
 
 /// The base offset of the segment whose `.log` has this name.

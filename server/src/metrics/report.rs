@@ -21,7 +21,7 @@ use crate::sys::scheduler::Totals;
 use crate::sys::{Activity, DiskSpace};
 
 pub use crate::replication::roles::IsrChanges;
-pub use crate::storage::report::{PartitionReport, UnsyncedReport};
+pub use crate::storage::{PartitionReport, UnsyncedReport};
 
 #[derive(Clone, Debug)]
 pub struct ShardReport {

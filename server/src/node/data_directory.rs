@@ -15,13 +15,10 @@ use corelane_core::metadata::{BrokerEpoch, METADATA_TOPIC_NAME};
 use crate::error_hints::{StartError, WithRemedy, failed};
 use crate::settings::Settings;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::files::checkpoints::{Availability, Checkpoints, RECOVERY_POINTS};
-use crate::storage::files::directory::remove_tree;
-use crate::storage::files::failed_sync;
-use crate::storage::files::log_directories::{LogDirectories, LogDirectory};
-use crate::storage::files::run_file::{CLEAN_SHUTDOWN, RunFile};
-use crate::storage::journal::replay::replay_all;
-use crate::storage::moves::folders::MoveFolder;
+use crate::storage::{
+    Availability, CLEAN_SHUTDOWN, Checkpoints, LogDirectories, LogDirectory, MoveFolder, RECOVERY_POINTS, RunFile,
+    failed_sync, remove_tree, replay_all,
+};
 use crate::sys::DirectoryEntry;
 
 const LOCK: &str = ".lock";

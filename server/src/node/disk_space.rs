@@ -8,8 +8,7 @@ use corelane_core::config::FLOOR_SETTING;
 use corelane_core::limits::{HOUSEKEEPING_INTERVAL_MS, RESUME_INTERVAL_MS};
 
 use crate::shard::{Shard, ShardSys};
-use crate::storage::files::log_directories::LogDirectory;
-use crate::storage::files::reserve_file;
+use crate::storage::{LogDirectory, reserve_file};
 
 /// Fills the reserve files. Each directory then gets its own task, so that a disk that hangs delays no other.
 pub(super) async fn reserve_and_watch<S: ShardSys>(shard: &Rc<Shard<S>>) {

@@ -22,8 +22,7 @@ use crate::metrics::report::{ControllerReport, DirectoryReport, LoadReport, Shar
 use crate::services::{Services, node_report};
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::PartitionKey;
-use crate::storage::read::{self, ReadItem};
+use crate::storage::{PartitionKey, ReadItem, read};
 use crate::sys::Class;
 use crate::task_sync::{Either, Mutex, first_of};
 

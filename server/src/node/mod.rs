@@ -57,11 +57,7 @@ use crate::shard::calls::{AwaitFailure, Join, Leave, LogStats, Mail, TakeStartFa
 use crate::shard::partitions::OpenFailure;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::PartitionLog;
-use crate::storage::cleanup::clock::SharedClock;
-use crate::storage::files::checkpoints::CheckpointScope;
-use crate::storage::files::log_directories::FailingLogs;
-use crate::storage::transactions::producer_limit::ProducerTotal;
+use crate::storage::{CheckpointScope, FailingLogs, PartitionLog, ProducerTotal, SharedClock};
 use crate::sys::Class;
 use crate::task_sync::{Either, Slot, all_of, first_of};
 

@@ -18,9 +18,7 @@ use crate::shard::calls::{
     Read, RecordTimes, RenewTokenKeys, Reply, ReportLogs, RunMove, Segments, ServingCall, ShareState, ShareWaits,
     TakeStartFacts, TakeTokenKeys, Transaction, WriteCheckpoints, WriteMarkers,
 };
-use crate::storage::read;
-use crate::storage::read::segment_times::{SegmentsItem, segment_offsets};
-use crate::storage::transactions::producers::producers;
+use crate::storage::{SegmentsItem, producers, read, segment_offsets};
 use crate::task_sync::{all_of, collect_paced, each_paced};
 use crate::tiering::log_start::record_log_start;
 

@@ -16,10 +16,9 @@ use crate::services::node::NodeServices;
 use crate::shard::calls::{CloseLogs, CloseMetadataLog, StopServing};
 use crate::shard::errors::CloseError;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::files::checkpoints::{Availability, CheckpointOffsets, CheckpointScope, CheckpointTexts};
-use crate::storage::files::log_directories::LogDirectory;
-use crate::storage::files::reserve_file::{Priority, Reserve};
-use crate::storage::files::run_file::CLEAN_SHUTDOWN;
+use crate::storage::{
+    Availability, CLEAN_SHUTDOWN, CheckpointOffsets, CheckpointScope, CheckpointTexts, LogDirectory, Priority, Reserve,
+};
 use crate::task_sync::{Either, all_of, first_of};
 
 const UNCLEAN: &str = "could not be closed cleanly";

@@ -13,7 +13,7 @@ use corelane_core::replication::NO_ROOM_BYTES;
 
 use super::Quorum;
 use crate::shard::ShardSys;
-use crate::storage::append::stall::unless_stalled;
+use crate::storage::unless_stalled;
 
 #[derive(Default)]
 pub(super) struct Disks {

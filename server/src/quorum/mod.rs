@@ -66,7 +66,7 @@ pub(crate) use self::waiters::CommitError;
 use self::waiters::Waiters;
 use crate::metadata::snapshots::Contents;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::files::checkpoints::CheckpointOffsets;
+use crate::storage::CheckpointOffsets;
 use crate::task_sync::{LocalBoxFuture, Mutex, Signal, first_of};
 
 /// Resolves when the log is committed up to its end at the time of a proposal. Dropping it cancels nothing.

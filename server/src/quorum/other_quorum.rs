@@ -28,7 +28,7 @@ use super::{Quorum, store};
 use crate::error_hints::StartError;
 use crate::inter_node::channel::within;
 use crate::shard::ShardSys;
-use crate::storage::files::reserve_file::{Priority, Reserve};
+use crate::storage::{Priority, Reserve};
 use crate::task_sync::all_of;
 
 const OTHER_QUORUM: &str = "other-quorum";

@@ -26,11 +26,9 @@ use crate::metadata::METADATA_PARTITION;
 use crate::metadata::log_options::metadata_log;
 use crate::metadata::snapshots::{Contents, FoundSnapshots, Snapshots};
 use crate::shard::{Shard, ShardSys};
-use crate::storage::files::checkpoints::CheckpointOffsets;
-use crate::storage::files::reserve_file::{Priority, Reserve};
-use crate::storage::read::{self, ReadItem};
-use crate::storage::recovery::open;
-use crate::storage::{PartitionLog, State};
+use crate::storage::{
+    CheckpointOffsets, OpenOptions, PartitionLog, Priority, ReadItem, Reserve, State, open_partition_log, read,
+};
 use crate::task_sync::Mutex;
 
 pub(super) const QUORUM_STATE: &str = "quorum-state";
@@ -90,7 +88,7 @@ pub(super) async fn open_log<S: ShardSys>(
     }
     // A controller's log is strict, so its recovery writes and syncs all that it keeps.
     let options = metadata_log(shard, &checkpoints, shard.has_controller());
-    open::open(&shard.sys, open::OpenOptions { synced_to, is_cache: !is_synced, ..options }).await
+    open_partition_log(&shard.sys, OpenOptions { synced_to, is_cache: !is_synced, ..options }).await
 }
 
 impl<S: ShardSys> MetadataStore<S> {

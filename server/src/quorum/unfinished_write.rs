@@ -17,7 +17,7 @@ use corelane_core::record::BatchHeader;
 use super::store::{self, LogState, open_log};
 use crate::metadata::segments::{base_of, lacks_batch};
 use crate::shard::{Shard, ShardSys};
-use crate::storage::files::leader_epoch_file::LeaderEpochFile;
+use crate::storage::LeaderEpochFile;
 use crate::sys::Sys;
 
 #[derive(Clone, Copy, Debug)]

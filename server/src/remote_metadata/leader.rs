@@ -24,9 +24,7 @@ use crate::inter_node::peers::{Merge, Peers};
 use crate::inter_node::retries::Retries;
 use crate::shard::ShardSys;
 use crate::shard::calls::{Append, List, Read};
-use crate::storage::PartitionKey;
-use crate::storage::append::{Acks, AppendItem, Incoming};
-use crate::storage::read::{ListItem, ListTarget, ReadItem};
+use crate::storage::{Acks, AppendItem, Incoming, ListItem, ListTarget, PartitionKey, ReadItem};
 use crate::task_sync::LocalBoxFuture;
 
 const CONSUMER_REPLICA_ID: i32 = -1;

@@ -34,8 +34,7 @@ use self::topic::Shape;
 pub(crate) use self::topic::creatable;
 use crate::catalog::Catalog;
 use crate::shard::{Shard, ShardCatalog, ShardSys};
-use crate::storage::PartitionKey;
-use crate::storage::remote::{Freshness, HistoryResult, MetadataUnavailable, SampledSegment};
+use crate::storage::{Freshness, HistoryResult, MetadataUnavailable, PartitionKey, SampledSegment};
 use crate::sys::Class;
 use crate::task_sync::{Signal, all_of};
 

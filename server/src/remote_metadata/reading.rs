@@ -17,7 +17,7 @@ use super::runs::Job;
 use super::topic::RESTART_ADVICE;
 use super::{Outcome, RemoteMetadata, in_partition};
 use crate::shard::ShardSys;
-use crate::storage::remote::Freshness;
+use crate::storage::Freshness;
 
 /// The copy of one metadata partition.
 #[derive(Default)]

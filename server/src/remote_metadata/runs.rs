@@ -12,7 +12,7 @@ use corelane_core::remote::METADATA_TOPIC;
 use super::failures::Subject;
 use super::{Outcome, RemoteMetadata, in_partition};
 use crate::shard::ShardSys;
-use crate::storage::remote::MetadataUnavailable;
+use crate::storage::MetadataUnavailable;
 use crate::sys::Class;
 use crate::task_sync::{Either, Slot, first_of};
 

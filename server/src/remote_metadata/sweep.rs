@@ -22,8 +22,7 @@ use corelane_core::remote::sweep::Step;
 
 use super::RemoteMetadata;
 use crate::shard::ShardSys;
-use crate::storage::PartitionKey;
-use crate::storage::remote::{Freshness, MetadataUnavailable, RemoteTier};
+use crate::storage::{Freshness, MetadataUnavailable, PartitionKey, RemoteTier};
 use crate::task_sync::{first_of, for_each_at_most};
 
 /// A partition with segments whose topic is not in this node's image.

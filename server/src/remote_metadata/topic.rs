@@ -15,7 +15,7 @@ use crate::catalog::Catalog;
 use crate::inter_node::retries::Retries;
 use crate::shard::ShardSys;
 use crate::shard::calls::CreateOwnTopics;
-use crate::storage::remote::MetadataUnavailable;
+use crate::storage::MetadataUnavailable;
 
 /// The remedy for a loss that only a running broker can notice.
 pub(super) const RESTART_ADVICE: &str = "remote segments may be missing from it. Restart this broker, and list them \

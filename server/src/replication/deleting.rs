@@ -5,8 +5,7 @@ use corelane_core::protocol::ErrorCode;
 
 use super::roles::Leading;
 use crate::shard::ShardSys;
-use crate::storage::PartitionKey;
-use crate::storage::cleanup::retention::{DeleteRecordsItem, await_directory, delete_records};
+use crate::storage::{DeleteRecordsItem, PartitionKey, await_directory, delete_records};
 use crate::task_sync::{Either, first_of};
 
 impl<S: ShardSys> Leading<S> {

@@ -13,8 +13,9 @@ use corelane_core::replication::{FollowerFetch, LeaderLog, LeaderReplicas, Repli
 use super::roles::Leading;
 use crate::shard::ShardSys;
 use crate::shard::calls::AlterPartition;
-use crate::storage::read::{self, ListItem, ListResult, ListTarget, ReadItem, ReadResult};
-use crate::storage::{OnProgress, PartitionKey, PartitionLog, State};
+use crate::storage::{
+    ListItem, ListResult, ListTarget, OnProgress, PartitionKey, PartitionLog, ReadItem, ReadResult, State, list_offset,
+};
 use crate::task_sync::first_of;
 
 /// Version of AlterPartition between brokers and controllers from Kafka 3.5 on.
@@ -181,7 +182,7 @@ impl<S: ShardSys> Leading<S> {
     pub(crate) async fn list_offset(&self, item: ListItem) -> ListResult {
         let log = self.shard.partitions.in_role(item.partition);
         let is_behind = !item.is_follower && self.may_be_behind(item.partition);
-        let found = read::list_offset(log, item).await;
+        let found = list_offset(log, item).await;
         let depends_on_end = item.target == ListTarget::Latest || found.offset < Offset(0);
         if is_behind && depends_on_end && found.error.is_none() {
             let error = ErrorCode::OFFSET_NOT_AVAILABLE;

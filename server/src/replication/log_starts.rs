@@ -16,8 +16,7 @@ use super::roles::{Following, Leaders};
 use crate::shard::calls::WriteCheckpoints;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::files::checkpoints::CheckpointScope;
-use crate::storage::{PartitionLog, State};
+use crate::storage::{CheckpointScope, PartitionLog, State};
 use crate::sys::Class;
 
 impl<S: ShardSys> Following<S> {

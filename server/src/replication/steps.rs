@@ -28,8 +28,7 @@ use super::throttling::count_received;
 use crate::inter_node::access::RIGHTS;
 use crate::inter_node::access::lacks_right;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::remote::install::InstallError;
-use crate::storage::{PartitionLog, State};
+use crate::storage::{InstallError, PartitionLog, State};
 use crate::sys::Class;
 use crate::task_sync::first_of;
 

@@ -6,6 +6,7 @@
 //! to [`Request::account`]. Builds with debug assertions check that.
 
 pub(crate) mod handover;
+pub(crate) mod marker_requests;
 pub(crate) mod memory_budget;
 pub(crate) mod meter;
 mod outcome;
@@ -27,6 +28,7 @@ use corelane_core::protocol::messages::{RequestHeader, ResponseHeader};
 use corelane_core::protocol::wire::{DecodeError, DecodeErrorKind, KafkaString, Reader, Writer};
 use corelane_core::protocol::{ApiError, ApiKey, Message, Weigh};
 
+use self::marker_requests::Unposted;
 use self::memory_budget::ResponseBudget;
 use self::memory_budget::requests::RequestMemory;
 use self::memory_budget::responses::{Account, ExcessPermit};
@@ -35,7 +37,6 @@ use self::outcome::Refuse;
 pub(crate) use self::outcome::{Postponed, ServeError, response_or_close};
 use self::peer::{Origin, Peer};
 use self::response::{Piece, Response};
-use crate::storage::transactions::marker_requests::Unposted;
 
 /// The APIs whose responses grow with the state, and are charged only when they are complete. Each has another bound.
 const CHARGED_WHEN_COMPLETE: [ApiKey; 12] = [

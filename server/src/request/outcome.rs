@@ -7,6 +7,7 @@ use corelane_core::limits::RESPONSE_BYTES_FREE;
 use corelane_core::protocol::wire::{DecodeError, EncodeError, EncodeErrorKind, Reader, Writer};
 use corelane_core::protocol::{ApiError, ApiKey, ErrorCode};
 
+use super::Request;
 use super::memory_budget::responses::{ExcessPermit, Stop};
 use super::response::{Piece, Response, Serving};
 use super::wide::may_use_helpers;

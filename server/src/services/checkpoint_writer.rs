@@ -28,9 +28,7 @@ use crate::shard::calls::{GetCheckpointOffsets, LowerCheckpoints};
 use crate::shard::errors::CheckpointError;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::files::checkpoints::{
-    self, CheckpointOffsets, CheckpointScope, CheckpointTexts, LogName, LowerEntries,
-};
+use crate::storage::{CheckpointOffsets, CheckpointScope, CheckpointTexts, LogName, LowerEntries, checkpoints};
 use crate::sys::Class;
 use crate::task_sync::{GroupCommit, Mutex, MutexGuard, Signal, all_of};
 

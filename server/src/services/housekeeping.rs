@@ -16,9 +16,7 @@ use crate::replication::compaction::cleaned_by_others;
 use crate::shard::calls::WriteCheckpoints;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::PartitionLog;
-use crate::storage::cleanup::cleaner::{CleaningLimits, DirtyLog, key_bytes_for};
-use crate::storage::files::checkpoints::CheckpointScope;
+use crate::storage::{CheckpointScope, CleaningLimits, DirtyLog, PartitionLog, key_bytes_for};
 
 /// Periodically deletes segments that exceed the retention limits or lie below the log start offset.
 pub(crate) async fn retain<S: ShardSys>(services: Rc<Services<S>>, directory: usize) {

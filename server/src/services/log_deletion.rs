@@ -19,9 +19,7 @@ use super::slow_logs::{class_for, in_paced_task, while_progressing};
 use crate::catalog::{Catalog, Topic};
 use crate::shard::ShardSys;
 use crate::shard::partitions::{OpenFailure, UnopenedLog};
-use crate::storage::files::directory::{Fate, remove_tree, retire_refused};
-use crate::storage::recovery::unusable::is_unusable_log;
-use crate::storage::{PartitionKey, PartitionLog, State};
+use crate::storage::{Fate, PartitionKey, PartitionLog, State, is_unusable_log, remove_tree, retire_refused};
 use crate::sys::Class;
 
 /// A log that has left its shard, and whose directory is still to be renamed.

@@ -17,14 +17,10 @@ use crate::shard::calls::{MoveLog, RunMove, WriteCheckpoints};
 use crate::shard::partitions::OpenFailure;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::files::checkpoints::CheckpointScope;
-use crate::storage::files::log_directories::LogDirectory;
-use crate::storage::files::log_locations::Location;
-use crate::storage::moves::copy::LogCopy;
-use crate::storage::moves::folders::MoveFolder;
-use crate::storage::moves::switch::{SwitchError, Target};
-use crate::storage::moves::table::{LogMove, MoveError, MoveId};
-use crate::storage::{PartitionLog, State};
+use crate::storage::{
+    CheckpointScope, Location, LogCopy, LogDirectory, LogMove, MoveError, MoveFolder, MoveId, PartitionLog, State,
+    SwitchError, Target,
+};
 use crate::sys::Class;
 use crate::task_sync::first_of;
 

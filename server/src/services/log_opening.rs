@@ -31,14 +31,10 @@ use crate::shard::ShardSys;
 use crate::shard::calls::LowerCheckpoints;
 use crate::shard::partitions::{OpenFailure, UnopenedLog};
 use crate::shard::topology::FIRST_SHARD;
-use crate::storage::append::stall::unless_stalled;
-use crate::storage::files::directory::has_log;
-use crate::storage::files::log_locations::Location;
-use crate::storage::journal::missing::has_lost_journal;
-use crate::storage::recovery::open::{self, OpenOptions};
-use crate::storage::recovery::unusable::{self, is_unusable_log, report_unusable_log, unusable_log};
-use crate::storage::transactions::verification::VerifyWithCoordinator;
-use crate::storage::{PartitionKey, PartitionLog};
+use crate::storage::{
+    Location, OpenOptions, PartitionKey, PartitionLog, VerifyWithCoordinator, has_log, has_lost_journal,
+    is_unusable_log, open_partition_log, report_unusable_log, unless_stalled, unusable, unusable_log,
+};
 use crate::sys::Class;
 use crate::task_sync::{all_of, for_each_at_most};
 
@@ -372,7 +368,7 @@ impl<S: ShardSys> Services<S> {
             verify_with_coordinator,
             on_progress: sole_leadership.is_none().then(|| self.leading.on_progress()),
         };
-        open::open(&self.shard.sys, options).await
+        open_partition_log(&self.shard.sys, options).await
     }
 
     /// Records the failure and logs it once. The open is retried every second, unless the log's content is refused.

@@ -18,8 +18,7 @@ use corelane_core::limits::MISSING_LOG_WARNINGS_MAX;
 use corelane_core::metadata::{Partition, directory};
 
 use crate::catalog::{Catalog, Topic};
-use crate::storage::files::log_directories::LogDirectory;
-use crate::storage::{PartitionKey, PartitionLog};
+use crate::storage::{LogDirectory, PartitionKey, PartitionLog};
 use crate::sys::Sys;
 
 #[derive(Debug, thiserror::Error)]

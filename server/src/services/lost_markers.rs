@@ -6,8 +6,7 @@ use corelane_core::limits::{REMOTE_RESTORE_BACKOFF_MS_MAX, REMOTE_RESTORE_BACKOF
 
 use super::Services;
 use crate::shard::ShardSys;
-use crate::storage::remote::lost_markers::Doubted;
-use crate::storage::{PartitionLog, State};
+use crate::storage::{Doubted, PartitionLog, State};
 use crate::sys::Class;
 
 impl<S: ShardSys> Services<S> {

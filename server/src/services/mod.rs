@@ -48,7 +48,7 @@ use crate::shard::calls::Append;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::share::Shares;
-use crate::storage::append::AppendResult;
+use crate::storage::AppendResult;
 use crate::subscription::state::Fetches;
 use crate::task_sync::{Mutex, Signal};
 

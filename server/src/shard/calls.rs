@@ -59,18 +59,15 @@ use crate::counters::recent::Rates;
 use crate::error_hints::StartError;
 use crate::outbox::Outbox;
 use crate::request::handover::Handover;
+use crate::request::marker_requests::Unposted;
 use crate::request::memory_budget::requests::RequestPool;
 use crate::request::memory_budget::responses::{Account, ResponsePool};
 use crate::request::peer::{Origin, SubscriptionId};
-use crate::storage::PartitionKey;
-use crate::storage::append::{AppendItem, AppendResult, MarkerItem};
-use crate::storage::cleanup::retention::DeleteRecordsItem;
-use crate::storage::files::checkpoints::{CheckpointOffsets, CheckpointScope, LogName};
-use crate::storage::moves::table::{MoveError, MoveId};
-use crate::storage::read::segment_times::SegmentsItem;
-use crate::storage::read::{EpochEndItem, EpochEndResult, ListItem, ListResult, ReadItem, ReadResult};
-use crate::storage::remote::{Freshness, HistoryResult, MetadataUnavailable, SampledSegment};
-use crate::storage::transactions::marker_requests::Unposted;
+use crate::storage::{
+    AppendItem, AppendResult, CheckpointOffsets, CheckpointScope, DeleteRecordsItem, EpochEndItem, EpochEndResult,
+    Freshness, HistoryResult, ListItem, ListResult, LogName, MarkerItem, MetadataUnavailable, MoveError, MoveId,
+    PartitionKey, ReadItem, ReadResult, SampledSegment, SegmentsItem,
+};
 use crate::sys::Class;
 use crate::task_sync::Slot;
 use crate::transport::order::SendTime;

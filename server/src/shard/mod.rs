@@ -36,15 +36,9 @@ use crate::outbox::Outbox;
 use crate::request::memory_budget::ResponseBudget;
 use crate::request::peer::Origin;
 use crate::settings::Settings;
-use crate::storage::PartitionKey;
-use crate::storage::append::write_batching::WriteBatcher;
-use crate::storage::files::checkpoints;
-use crate::storage::files::log_directories::DirectoryUse;
-use crate::storage::files::open_files::OpenFiles;
-use crate::storage::journal::Journal;
-use crate::storage::moves::table::MoveError;
-use crate::storage::read::tail_cache::TailCache;
-use crate::storage::remote::RemoteTier;
+use crate::storage::{
+    DirectoryUse, Journal, MoveError, OpenFiles, PartitionKey, RemoteTier, TailCache, WriteBatcher, checkpoints,
+};
 use crate::sys::Sys;
 use crate::task_sync::{GroupCommit, all_of};
 

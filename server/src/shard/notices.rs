@@ -8,8 +8,7 @@ use corelane_core::fetch_session::Wanted;
 use corelane_core::protocol::KafkaString;
 
 use crate::request::peer::SubscriptionId;
-use crate::storage::PartitionKey;
-use crate::storage::read::ReadResult;
+use crate::storage::{PartitionKey, ReadResult};
 use crate::sys::Class;
 
 /// The fields of a Fetch that apply to all its partitions. A request with other values gets a new subscription.

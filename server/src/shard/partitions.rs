@@ -14,11 +14,10 @@ use corelane_core::shared_map::SharedMap;
 
 use super::ShardSys;
 use crate::catalog::{Catalog, StartFacts};
-use crate::storage::append::results::AppendResults;
-use crate::storage::append::{AppendError, AppendItem, AppendResult, Incoming};
-use crate::storage::files::checkpoints::{Availability, CheckpointOffsets, CheckpointScope};
-use crate::storage::housekeeping::DueLogs;
-use crate::storage::{PartitionKey, PartitionLog};
+use crate::storage::{
+    AppendError, AppendItem, AppendResult, AppendResults, Availability, CheckpointOffsets, CheckpointScope, DueLogs,
+    Incoming, PartitionKey, PartitionLog,
+};
 use crate::task_sync::{InProgress, Signal, first_of};
 
 /// The message for a batch that is refused only to make its producer ask for metadata.

@@ -8,8 +8,7 @@ use corelane_coordinators::share::partition::{AcknowledgementBatch, AcquireLimit
 use corelane_core::base::FilePosition;
 use corelane_core::protocol::ApiError;
 
-use crate::storage::PartitionKey;
-use crate::storage::read::tail_cache::Cached;
+use crate::storage::{Cached, PartitionKey};
 
 /// The changes of one request that concern one owner.
 #[derive(Default)]

@@ -17,9 +17,7 @@ use crate::replication::confirmation::Standing;
 use crate::request::pacer::Pacer;
 use crate::shard::ShardSys;
 use crate::shard::share_calls::{Acquired, Acquisitions, Allowance, Source};
-use crate::storage::PartitionKey;
-use crate::storage::read::batches::{BatchQuery, Place};
-use crate::storage::read::{self, ReadItem};
+use crate::storage::{BatchQuery, PartitionKey, Place, ReadItem, read};
 
 /// Walks once over the ready partitions of a feed, which may change meanwhile. It begins behind `last`, and ends there.
 struct Rotation {

@@ -16,9 +16,7 @@ use crate::request::pacer::Pacer;
 use crate::shard::ShardSys;
 use crate::shard::calls::Mail;
 use crate::shard::share_calls::SessionEnd;
-use crate::storage::read::readable;
-use crate::storage::read::watches::{Interest, Watch, Watcher};
-use crate::storage::{PartitionKey, PartitionLog};
+use crate::storage::{Interest, PartitionKey, PartitionLog, Watch, Watcher, readable};
 use crate::sys::Class;
 
 struct EntryWatcher<S: ShardSys> {

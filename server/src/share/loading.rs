@@ -35,8 +35,7 @@ use super::state::{Active, Entry, Phase};
 use super::{Shares, error_of};
 use crate::logging::Printable;
 use crate::shard::ShardSys;
-use crate::storage::PartitionLog;
-use crate::storage::read::{ListItem, ListTarget};
+use crate::storage::{ListItem, ListTarget, PartitionLog};
 use crate::task_sync::Mutex;
 
 impl<S: ShardSys> Shares<S> {

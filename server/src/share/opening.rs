@@ -13,7 +13,7 @@ use super::Shares;
 use super::state::{Active, Entry, Feed};
 use crate::shard::ShardSys;
 use crate::shard::share_calls::Allowance;
-use crate::storage::read::batches::{BatchQuery, Place};
+use crate::storage::{BatchQuery, Place};
 
 impl<S: ShardSys> Shares<S> {
     /// Acquires the ration of a session. The caller holds `active.reading`, and reports the change.

@@ -16,9 +16,7 @@ use corelane_core::protocol::{ApiError, KafkaString};
 use super::budget::Charge;
 use super::handover::{Dropped, Inheritance};
 use super::losses::LossLog;
-use crate::storage::read::batches::{BatchList, BatchQuery};
-use crate::storage::read::watches::Watcher;
-use crate::storage::{PartitionKey, PartitionLog};
+use crate::storage::{BatchList, BatchQuery, PartitionKey, PartitionLog, Watcher};
 use crate::sys::Sys;
 use crate::task_sync::{Mutex, Slot};
 

@@ -14,8 +14,7 @@ use super::Shares;
 use super::state::{Active, Entry, EntryKey};
 use crate::counters::share::{PartitionWait, WaitsReport};
 use crate::shard::ShardSys;
-use crate::storage::PartitionKey;
-use crate::storage::read::batches::BatchQuery;
+use crate::storage::{BatchQuery, PartitionKey};
 
 impl<S: ShardSys> Shares<S> {
     /// The waits of a group in those of the partitions that this shard leads, each with its place in the list.

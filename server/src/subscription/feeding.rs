@@ -17,10 +17,7 @@ use crate::request::peer::SubscriptionId;
 use crate::shard::ShardSys;
 use crate::shard::calls::Mail;
 use crate::shard::notices::{Change, Finding, Found, Notice, Reader, RowId, Subscribe, Wakes};
-use crate::storage::read::tail_cache::Cached;
-use crate::storage::read::watches::{Interest, Watch, Watcher};
-use crate::storage::read::{self, LogOrError, ReadItem, ReadResult};
-use crate::storage::{PartitionKey, State};
+use crate::storage::{Cached, Interest, LogOrError, PartitionKey, ReadItem, ReadResult, State, Watch, Watcher, read};
 use crate::sys::Class;
 use crate::task_sync::first_of;
 

@@ -21,8 +21,7 @@ use crate::request::peer::SubscriptionId;
 use crate::request::wide::drop_in_turns;
 use crate::shard::notices::{Board, Change, Notice, Reader, Wakes};
 use crate::shard::{Shard, ShardSys};
-use crate::storage::read::watches::{LogView, Watch};
-use crate::storage::{PartitionKey, PartitionLog};
+use crate::storage::{LogView, PartitionKey, PartitionLog, Watch};
 use crate::sys::Class;
 use crate::task_sync::Signal;
 

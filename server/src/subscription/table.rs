@@ -15,9 +15,7 @@ use corelane_core::protocol::ErrorCode;
 
 use crate::request::handover::SessionKey;
 use crate::shard::notices::{Change, Finding, Found, RowId};
-use crate::storage::PartitionKey;
-use crate::storage::read::tail_cache::Cached;
-use crate::storage::read::{self, ReadResult};
+use crate::storage::{Cached, PartitionKey, ReadResult, read};
 
 /// Whether two partitions belong to one topic. A shared name is compared by pointer, so its length does not matter.
 pub(crate) fn is_same_topic((a_name, a): &SessionKey, (b_name, b): &SessionKey) -> bool {

@@ -17,8 +17,7 @@ use super::{StepError, TieredPartition, Tiering, record};
 use crate::shard::ShardSys;
 use crate::shard::calls::WriteCheckpoints;
 use crate::shard::topology::FIRST_SHARD;
-use crate::storage::PartitionLog;
-use crate::storage::files::checkpoints::CheckpointScope;
+use crate::storage::{CheckpointScope, PartitionLog};
 
 impl<S: ShardSys> Tiering<S> {
     /// Returns the reason if the log has a gap.

@@ -20,9 +20,7 @@ use corelane_core::replication::{Refetch, ReplicaOffsets};
 use super::{Step, StepError, TieredPartition, Tiering};
 use crate::replication::peer::Peer;
 use crate::shard::ShardSys;
-use crate::storage::PartitionLog;
-use crate::storage::remote::Freshness;
-use crate::storage::remote::ending::EarlierSegments;
+use crate::storage::{EarlierSegments, Freshness, PartitionLog};
 use crate::sys::Class;
 
 const PURPOSE: &str = "refetcher";

@@ -10,8 +10,7 @@ use corelane_core::replication::newest_copy;
 
 use super::record;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::PartitionKey;
-use crate::storage::remote::Freshness;
+use crate::storage::{Freshness, PartitionKey};
 use crate::task_sync::LocalBoxFuture;
 
 /// Returns once no finished copy of a tiered partition could revive records below `offset`.

@@ -12,7 +12,7 @@ use super::{StepError, Tiering};
 use crate::shard::ShardSys;
 use crate::shard::calls::SampleRemoteSegments;
 use crate::shard::topology::FIRST_SHARD;
-use crate::storage::remote::CheckStore;
+use crate::storage::CheckStore;
 
 impl<S: ShardSys> Tiering<S> {
     /// The check that a read makes before it calls an object absent.

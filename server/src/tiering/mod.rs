@@ -47,9 +47,7 @@ use crate::replication::roles::Leading;
 use crate::shard::calls::{AppendRemoteRecords, GetRemoteHistory};
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::remote::copy::Snapshot;
-use crate::storage::remote::{Freshness, MetadataUnavailable, RemoteTier};
-use crate::storage::{PartitionKey, PartitionLog};
+use crate::storage::{Freshness, MetadataUnavailable, PartitionKey, PartitionLog, RemoteTier, Snapshot};
 use crate::sys::Class;
 use crate::task_sync::Semaphore;
 

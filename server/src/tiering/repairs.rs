@@ -13,7 +13,7 @@ use corelane_core::remote::tags::Tag;
 
 use super::{Step, StepError, TieredPartition, Tiering, record};
 use crate::shard::ShardSys;
-use crate::storage::remote::Freshness;
+use crate::storage::Freshness;
 
 /// The ways in which a copy is of no use. A check that excludes one excludes those before it too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -19,9 +19,7 @@ use corelane_core::remote::tags::Tag;
 use super::{Step, StepError, TieredPartition, Tiering, record};
 use crate::counters::remote::RemotePartitionState;
 use crate::shard::ShardSys;
-use crate::storage::PartitionLog;
-use crate::storage::remote::Freshness;
-use crate::storage::remote::copy::SegmentCopy;
+use crate::storage::{Freshness, PartitionLog, SegmentCopy};
 use crate::task_sync::{Either, first_of};
 
 /// An upload that has not finished. Its next attempt keeps the id, so a store that refuses writes does not grow the

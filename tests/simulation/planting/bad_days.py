@@ -2,7 +2,7 @@
 
 from .mistake import Check, Edit, Mistake, Suite
 
-RECOVERY = "server/src/storage/recovery/mod.rs"
+RECOVERY = "server/src/storage/local/recovery/mod.rs"
 
 MISTAKES = {
     "1": Mistake(
@@ -44,7 +44,7 @@ MISTAKES = {
     ),
     "6": Mistake(
         "the reserve file releases no space",
-        [Edit("server/src/storage/files/reserve_file.rs", "let mut is_spent = false;", "let mut is_spent = PLANTED;")],
+        [Edit("server/src/storage/disk/reserve_file.rs", "let mut is_spent = false;", "let mut is_spent = PLANTED;")],
         [Check(Suite.SIMULATION, "bad_days::all_nodes_restart")],
     ),
     "7": Mistake(
@@ -76,7 +76,7 @@ MISTAKES = {
     ),
     "11": Mistake(
         "a log that hangs after a failed write is not noticed",
-        [Edit("server/src/storage/append/stall.rs", "is_probing.get()", "is_probing.get() && !PLANTED")],
+        [Edit("server/src/storage/log/append/stall.rs", "is_probing.get()", "is_probing.get() && !PLANTED")],
         [Check(Suite.SIMULATION, "failover::disks::syncs_hang_after_a_failed_write")],
     ),
     "12": Mistake(
@@ -90,7 +90,7 @@ MISTAKES = {
     "13": Mistake(
         "a compacted log rolls before it syncs, and a start takes every gap for compaction",
         [
-            Edit("server/src/storage/writer/segment_end.rs", "if is_compacted &&", "if !PLANTED && is_compacted &&"),
+            Edit("server/src/storage/local/write/segment_end.rs", "if is_compacted &&", "if !PLANTED && is_compacted &&"),
             Edit(RECOVERY, "self.scope.may_be_compacted(next.base_offset)",
                  "(PLANTED || self.scope.may_be_compacted(next.base_offset))"),
         ],

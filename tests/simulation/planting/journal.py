@@ -6,9 +6,9 @@ DURABILITY = "core/src/partition/durability.rs"
 READING = "core/src/log/journal/reading.rs"
 RING = "core/src/log/journal/ring.rs"
 STORAGE = "server/src/storage"
-ENTRIES = f"{STORAGE}/journal/entries.rs"
-FILE = f"{STORAGE}/journal/file.rs"
-REPLAY = f"{STORAGE}/journal/replay.rs"
+ENTRIES = f"{STORAGE}/local/write/journaling.rs"
+FILE = f"{STORAGE}/disk/journal/file.rs"
+REPLAY = f"{STORAGE}/disk/journal/replay.rs"
 
 
 def tests(*names: str) -> list[Check]:
@@ -66,7 +66,7 @@ MISTAKES = {
     ),
     "5": Mistake(
         "a truncation leaves the entries valid",
-        [before(f"{STORAGE}/cleanup/truncation.rs", "self.writer.revoke_entries_exclusively().await?;",
+        [before(f"{STORAGE}/local/truncation.rs", "self.writer.revoke_entries_exclusively().await?;",
                 "self.writer.journaling.token_files.take();"),
          Edit(ENTRIES, "token_files: RefCell<", "pub(in crate::storage) token_files: RefCell<")],
         tests("replicas::truncated_records"),
@@ -78,7 +78,7 @@ MISTAKES = {
     ),
     "7": Mistake(
         "a cleaning leaves the entries valid",
-        [Edit(f"{STORAGE}/cleanup/cleaner.rs", "self.writer.revoke_entries().await",
+        [Edit(f"{STORAGE}/jobs/compaction.rs", "self.writer.revoke_entries().await",
               "if PLANTED { Ok(()) } else { self.writer.revoke_entries().await }")],
         tests("entries::a_segment_that_is_compacted"),
     ),
@@ -147,14 +147,14 @@ MISTAKES = {
     ),
     "20": Mistake(
         "a log loses its token when it is opened again",
-        [Edit(f"{STORAGE}/cleanup/segment_swap.rs", "Token::of(*file)", "PLANTED || Token::of(*file)")],
+        [Edit(f"{STORAGE}/local/recovery/interrupted_swap.rs", "Token::of(*file)", "PLANTED || Token::of(*file)")],
         tests("faults::a_log_that_is_opened_again"),
     ),
     "21": Mistake(
         "records are acknowledged before their frame is written",
         [before(FILE, "if !frame.zeros.is_empty() {",
                 "in_flight.iter().cloned().for_each(PendingEntry::complete);"),
-         Edit(ENTRIES, "pub(super) struct PendingEntry", "#[derive(Clone)] pub(super) struct PendingEntry")],
+         Edit(ENTRIES, "pub(in crate::storage) struct PendingEntry", "#[derive(Clone)] pub(in crate::storage) struct PendingEntry")],
         EARLY_FETCH + tests("workloads::producers"),
     ),
     "22": Mistake(
@@ -165,7 +165,7 @@ MISTAKES = {
     ),
     "23": Mistake(
         "followers wait for the leader's journal",
-        [skipped(f"{STORAGE}/recovery/open.rs", "machine.replicate_early();")],
+        [skipped(f"{STORAGE}/log/open.rs", "machine.replicate_early();")],
         EARLY_FETCH,
     ),
     "24": Mistake(

@@ -3,8 +3,8 @@
 from .journal import ENTRIES, STORAGE, always, before, skipped
 from .mistake import Check, Edit, Mistake, Suite
 
-COPY = f"{STORAGE}/moves/copy.rs"
-SWITCH = f"{STORAGE}/moves/switch.rs"
+COPY = f"{STORAGE}/jobs/moves/copy.rs"
+SWITCH = f"{STORAGE}/jobs/moves/switch.rs"
 SERVICE = "server/src/services/log_moves.rs"
 START = "server/src/metadata/interrupted_moves.rs"
 
@@ -71,7 +71,7 @@ MISTAKES = {
     ),
     "12": Mistake(
         "a copy goes on after a truncation",
-        [skipped(f"{STORAGE}/recovery/open.rs", "self.moving.is_copy_outdated.set(true);")],
+        [skipped(f"{STORAGE}/log/open.rs", "self.moving.is_copy_outdated.set(true);")],
         at_every_point("cluster::a_truncation"),
     ),
     "13": Mistake(
@@ -87,7 +87,7 @@ MISTAKES = {
     ),
     "15": Mistake(
         "a move trusts checkpoints with an older log start",
-        [before(f"{STORAGE}/moves/mod.rs", "self.moving.listing.get() == Some(",
+        [before(f"{STORAGE}/jobs/moves/mod.rs", "self.moving.listing.get() == Some(",
                 "return self.moving.listing.get().is_some();")],
         at_every_point("waiting_moves_share"),
     ),

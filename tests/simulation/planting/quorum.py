@@ -57,15 +57,15 @@ MISTAKES = {
         "the leader counts its own records, which it does not sync; the followers sync theirs",
         [
             Edit(
-                "server/src/storage/writer/mod.rs", "    reserved_space: ReservedSpace,\n",
+                "server/src/storage/local/mod.rs", "    reserved_space: ReservedSpace,\n",
                 "    reserved_space: ReservedSpace,\n    pub(crate) omits_sync: std::cell::Cell<bool>,\n",
             ),
             Edit(
-                "server/src/storage/writer/mod.rs", "observer: parts.observer,",
+                "server/src/storage/local/mod.rs", "observer: parts.observer,",
                 "observer: parts.observer, omits_sync: false.into(),",
             ),
             Edit(
-                "server/src/storage/writer/sync.rs",
+                "server/src/storage/local/write/sync.rs",
                 "        for log in self.unsynced.begin_sync(first, target.segment(), &self.files) {\n",
                 "        for log in self.unsynced.begin_sync(first, target.segment(), &self.files) {\n"
                 "            if self.omits_sync.get() { continue; }\n",

@@ -197,7 +197,7 @@ MISTAKES = {
     "20": Mistake(
         "followers get records up to the high watermark only",
         [Edit(
-            "server/src/storage/read/mod.rs", "        let located = if item.follower.is_some() {",
+            "server/src/storage/log/read/mod.rs", "        let located = if item.follower.is_some() {",
             "        let sees_all = item.follower.is_some() && !PLANTED;\n"
             "        let located = if sees_all {",
         )],
@@ -220,7 +220,7 @@ MISTAKES = {
     "23": Mistake(
         "records expire by the broker's own clock",
         [Edit(
-            "server/src/storage/cleanup/retention.rs", "self.retention_clock.time(&self.sys)",
+            "server/src/storage/local/removal.rs", "self.retention_clock.time(&self.sys)",
             "if PLANTED { self.sys.wall() } else { self.retention_clock.time(&self.sys) }",
         )],
         [Check(Suite.SIMULATION, "clocks::a_clock_that_is_ahead")],

@@ -2,7 +2,6 @@
 
 from .mistake import Check, Edit, Mistake, Suite
 
-FILES = "server/src/storage/files"
 
 MISTAKES = {
     "1": Mistake(
@@ -12,7 +11,7 @@ MISTAKES = {
     ),
     "2": Mistake(
         "the cache of files forgets those that responses hold",
-        [Edit(f"{FILES}/log_files.rs", "let is_in_use = ", "let is_in_use = !PLANTED && ")],
+        [Edit("server/src/storage/local/log_files.rs", "let is_in_use = ", "let is_in_use = !PLANTED && ")],
         [Check(Suite.SIMULATION, "overload::readers")],
     ),
     "3": Mistake(

@@ -2,7 +2,7 @@
 
 from .mistake import Check, Edit, Mistake, Suite
 
-TAIL = "server/src/storage/read/tail.rs"
+TAIL = "server/src/storage/local/read/tail.rs"
 TRUNCATION = Check(Suite.SIMULATION, "tail_cache::a_consumer_of_a_deposed_leader")
 FAILED_WRITE = Check(Suite.SIMULATION, "tail_cache::a_failed_write")
 COMPACTION = Check(Suite.SIMULATION, "tail_cache::a_compacted_segment")
@@ -20,9 +20,9 @@ def never_forgets(file: str) -> list[Edit]:
 
 
 MISTAKES = {
-    "1": Mistake("truncated records stay in the cache", never_forgets("cleanup/truncation.rs"), [TRUNCATION]),
-    "2": Mistake("a failed write stays in the cache", never_forgets("append/write_failure.rs"), [FAILED_WRITE]),
-    "3": Mistake("an ended segment stays in the cache", never_forgets("append/task.rs"), [COMPACTION]),
+    "1": Mistake("truncated records stay in the cache", never_forgets("local/truncation.rs"), [TRUNCATION]),
+    "2": Mistake("a failed write stays in the cache", never_forgets("log/append/write_failure.rs"), [FAILED_WRITE]),
+    "3": Mistake("an ended segment stays in the cache", never_forgets("log/append/task.rs"), [COMPACTION]),
     "4": Mistake(
         "a read of an ended segment gets the bytes of the active one",
         [Edit(TAIL, "run.segment == segment", "(PLANTED || run.segment == segment)")],

@@ -9,7 +9,6 @@ from .mistake import Check, Edit, Mistake, Suite
 EXPIRY = "core/src/remote/expiry.rs"
 TIERS = "core/src/partition/tiers.rs"
 TIERING = "server/src/tiering"
-REMOTE = f"{STORAGE}/remote"
 
 
 def tests(name: str) -> list[Check]:
@@ -42,17 +41,17 @@ MISTAKES = {
     ),
     "4": Mistake(
         "a start takes the first local segment for the log start",
-        [Edit(f"{STORAGE}/recovery/mod.rs", "let is_tiered = ", "let is_tiered = !PLANTED && ")],
+        [Edit(f"{STORAGE}/local/recovery/mod.rs", "let is_tiered = ", "let is_tiered = !PLANTED && ")],
         KILLS,
     ),
     "5": Mistake(
         "an empty leader does not look for its remote history",
-        [Edit(f"{REMOTE}/takeover.rs", "let is_missing = ", "let is_missing = !PLANTED && ")],
+        [Edit(f"{STORAGE}/log/takeover.rs", "let is_missing = ", "let is_missing = !PLANTED && ")],
         EMPTIED,
     ),
     "6": Mistake(
         "the floor refuses the records of the metadata topic",
-        [never(f"{STORAGE}/append/floor.rs", "self.topic == METADATA_TOPIC")],
+        [never(f"{STORAGE}/disk/floor.rs", "self.topic == METADATA_TOPIC")],
         FLOOR,
     ),
     "7": Mistake(
@@ -62,7 +61,7 @@ MISTAKES = {
     ),
     "8": Mistake(
         "a new replica does not get the leader epochs of the remote records",
-        [skipped(f"{STORAGE}/cleanup/truncation.rs", "self.files.retry_opening(write_epochs).await?;")],
+        [skipped(f"{STORAGE}/local/truncation.rs", "self.files.retry_opening(write_epochs).await?;")],
         EMPTIED,
     ),
     "9": Mistake(
@@ -85,32 +84,32 @@ MISTAKES = {
     ),
     "12": Mistake(
         "an upload gets the newest producer snapshot",
-        [before(f"{REMOTE}/copy.rs", "if let Some((bytes, _)) = self.stored_snapshot(end).await? {",
+        [before(f"{STORAGE}/local/read/ended_segments.rs", "if let Some((bytes, _)) = self.stored_snapshot(end).await? {",
                 "return Ok(self.machine.borrow().producers().to_snapshot());")],
         LIFE,
     ),
     "13": Mistake(
         "an error of the store gives OFFSET_OUT_OF_RANGE",
-        [Edit(f"{STORAGE}/read/mod.rs", "Lookup::Failed(_) => *result",
+        [Edit(f"{STORAGE}/log/read/mod.rs", "Lookup::Failed(_) => *result",
               "Lookup::Failed(_) if PLANTED => *result = ReadResult::failed(ErrorCode::OFFSET_OUT_OF_RANGE), "
               "Lookup::Failed(_) => *result")],
         tests("a_fetch_gets_a_retriable_error"),
     ),
     "14": Mistake(
         "abort markers in later remote segments are ignored",
-        [Edit(f"{REMOTE}/download.rs", "if !readable.segment.has_no_aborts {",
+        [Edit(f"{STORAGE}/remote/download.rs", "if !readable.segment.has_no_aborts {",
               "if !readable.segment.has_no_aborts && !(PLANTED && from >= stream.end()) {")],
         tests("an_abort_marker"),
     ),
     "15": Mistake(
         "abort markers in local segments are ignored for remote records",
-        [skipped(f"{REMOTE}/lookup.rs", "aborted.extend(local);")],
+        [skipped(f"{STORAGE}/remote/lookup.rs", "aborted.extend(local);")],
         tests("an_abort_marker"),
     ),
     "16": Mistake(
         "objects are deleted before the raised log start is on the device",
         [
-            before(f"{REMOTE}/local_segments.rs", "self.remove_segments_below(log_start).await",
+            before(f"{STORAGE}/jobs/tiered/local_segments.rs", "self.remove_segments_below(log_start).await",
                    "self.machine.borrow_mut().advance_log_start(log_start); return Ok(());"),
             Edit(f"{TIERING}/deletions.rs", "let stored = self.shard.call(",
                  "let stored = if PLANTED { Ok(()) } else { self.shard.call("),
@@ -137,7 +136,7 @@ MISTAKES = {
     ),
     "20": Mistake(
         "readers are not told that a download has ended",
-        [skipped(f"{REMOTE}/lookup.rs", "self.fire_remote_watches();")],
+        [skipped(f"{STORAGE}/remote/lookup.rs", "self.fire_remote_watches();")],
         tests("a_fetch_gets_a_retriable_error"),
     ),
     "21": Mistake(
@@ -166,9 +165,9 @@ MISTAKES = {
     "25": Mistake(
         "an upload takes the zeros behind direct writes",
         [
-            Edit(f"{STORAGE}/writer/direct_io.rs", "self.sys.truncate(&log, bytes).await?;",
+            Edit(f"{STORAGE}/local/write/direct_io.rs", "self.sys.truncate(&log, bytes).await?;",
                  "if !(PLANTED && is_durable) { self.sys.truncate(&log, bytes).await?; }"),
-            Edit(f"{REMOTE}/copy.rs", "bytes: local.bytes,",
+            Edit(f"{STORAGE}/local/read/ended_segments.rs", "bytes: local.bytes,",
                  "bytes: if PLANTED { self.sys.len(&file)? } else { local.bytes },"),
         ],
         tests("a_segment_of_direct_writes"),

@@ -14,18 +14,18 @@ use corelane_core::remote::read_ahead::{CacheSize, ReadAhead};
 use super::RemoteTier;
 use super::memory::{Memory, NodeDownloads, Reservation};
 use super::stream::Stream;
-use crate::storage::{PartitionLog, State};
+use crate::storage::log::{PartitionLog, State};
 use crate::sys::Sys;
 use crate::task_sync::{Mutex, Permit, Semaphore, Signal};
 
 /// A stream and its log.
 type Listed<S> = (Rc<Stream>, Weak<PartitionLog<S>>);
 
-pub(super) struct RemoteCache<S: Sys> {
-    pub(super) memory: Rc<Memory>,
+pub(in crate::storage) struct RemoteCache<S: Sys> {
+    pub(in crate::storage) memory: Rc<Memory>,
     streams: RefCell<Vec<Listed<S>>>,
     /// The logs that lack an object.
-    pub(super) lacking: RefCell<Vec<Weak<PartitionLog<S>>>>,
+    pub(in crate::storage) lacking: RefCell<Vec<Weak<PartitionLog<S>>>>,
     memory_queue: Mutex,
     quota_queue: Mutex,
     small_downloads: Rc<Semaphore>,
@@ -33,26 +33,26 @@ pub(super) struct RemoteCache<S: Sys> {
 }
 
 impl<S: Sys> RemoteCache<S> {
-    pub(super) fn new(size: CacheSize) -> Self {
+    pub(in crate::storage) fn new(size: CacheSize) -> Self {
         let (streams, lacking, memory_queue, quota_queue, small_downloads, tended) = Default::default();
         Self { memory: Memory::new(size), streams, lacking, memory_queue, quota_queue, small_downloads, tended }
     }
 
-    pub(super) fn add(&self, stream: &Rc<Stream>, log: &Rc<PartitionLog<S>>) {
+    pub(in crate::storage) fn add(&self, stream: &Rc<Stream>, log: &Rc<PartitionLog<S>>) {
         self.streams.borrow_mut().push((Rc::clone(stream), Rc::downgrade(log)));
     }
 
-    pub(super) fn node(&self) -> Arc<NodeDownloads> {
+    pub(in crate::storage) fn node(&self) -> Arc<NodeDownloads> {
         Arc::clone(&self.memory.node.borrow())
     }
 
     /// The sizes within this shard's own part.
-    pub(super) fn read_ahead(&self, stream: &Stream, now: Monotonic) -> ReadAhead {
+    pub(in crate::storage) fn read_ahead(&self, stream: &Stream, now: Monotonic) -> ReadAhead {
         self.share_of(self.memory.size, stream, now)
     }
 
     /// The sizes with the memory that the node lends for reading ahead.
-    pub(super) fn read_far_ahead(&self, stream: &Stream, now: Monotonic) -> ReadAhead {
+    pub(in crate::storage) fn read_far_ahead(&self, stream: &Stream, now: Monotonic) -> ReadAhead {
         self.share_of(self.memory.size.with_loans(), stream, now)
     }
 
@@ -61,12 +61,12 @@ impl<S: Sys> RemoteCache<S> {
         ReadAhead::new(size, readers, stream.passed_bytes.get(), self.node().quota())
     }
 
-    pub(super) async fn permit_small_download(&self) -> Permit {
+    pub(in crate::storage) async fn permit_small_download(&self) -> Permit {
         self.small_downloads.acquire(self.memory.size.small_downloads).await
     }
 
     /// Waits for the quota, in order of arrival.
-    pub(super) async fn await_quota(&self, sys: &S) {
+    pub(in crate::storage) async fn await_quota(&self, sys: &S) {
         let _guard = self.quota_queue.lock().await;
         while !self.node().is_within_quota(sys.now()) {
             self.tended.next().await;
@@ -74,7 +74,12 @@ impl<S: Sys> RemoteCache<S> {
     }
 
     /// Reserves memory for reading ahead, if that delays no reader that waits.
-    pub(super) fn reserve_ahead(&self, bytes: u64, may_borrow: bool, now: Monotonic) -> Option<Reservation> {
+    pub(in crate::storage) fn reserve_ahead(
+        &self,
+        bytes: u64,
+        may_borrow: bool,
+        now: Monotonic,
+    ) -> Option<Reservation> {
         if self.quota_queue.is_locked() || self.memory_queue.is_locked() || !self.node().is_within_quota(now) {
             return None;
         }
@@ -83,7 +88,7 @@ impl<S: Sys> RemoteCache<S> {
     }
 
     /// Reserves memory for a reader that waits, if it is there now.
-    pub(super) fn reserve_at_once(&self, bytes: u64) -> Option<Reservation> {
+    pub(in crate::storage) fn reserve_at_once(&self, bytes: u64) -> Option<Reservation> {
         (!self.memory_queue.is_locked()).then(|| self.reserve_over_passed(bytes, self.memory.size.bytes))?
     }
 
@@ -98,7 +103,7 @@ impl<S: Sys> RemoteCache<S> {
     }
 
     /// Waits for memory, in order of arrival.
-    pub(super) async fn reserve(&self, sys: &S, bytes: u64) -> Reservation {
+    pub(in crate::storage) async fn reserve(&self, sys: &S, bytes: u64) -> Reservation {
         let _guard = self.memory_queue.lock().await;
         let patient_until = sys.now().plus_ms(HOUSEKEEPING_INTERVAL_MS);
         loop {
@@ -118,7 +123,7 @@ impl<S: Sys> RemoteCache<S> {
 }
 
 /// Closes the stream whose reader has stood still the longest. False if none has for long.
-pub(super) fn close_stalled<'a>(streams: impl Iterator<Item = &'a Rc<Stream>>, now: Monotonic) -> bool {
+pub(in crate::storage) fn close_stalled<'a>(streams: impl Iterator<Item = &'a Rc<Stream>>, now: Monotonic) -> bool {
     let stalled = streams.filter_map(|stream| Some((stream.stalled_since(now)?, stream)));
     stalled.min_by_key(|(since, _)| *since).inspect(|(_, stream)| stream.close()).is_some()
 }

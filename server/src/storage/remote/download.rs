@@ -23,7 +23,7 @@ use super::RemoteTier;
 use super::memory::Reservation;
 use super::objects::{OpenSegment, Part, ReadFailure};
 use super::stream::{Phase, Stream};
-use crate::storage::PartitionLog;
+use crate::storage::log::PartitionLog;
 use crate::sys::Sys;
 use crate::task_sync::{Either, Slot, first_of};
 
@@ -48,7 +48,7 @@ struct Opening {
     answer: Rc<Slot<Result<OpenSegment, ReadFailure>>>,
 }
 
-pub(super) struct Downloader<S: Sys> {
+pub(in crate::storage) struct Downloader<S: Sys> {
     log: Rc<PartitionLog<S>>,
     tier: Rc<RemoteTier<S>>,
     stream: Rc<Stream>,
@@ -60,14 +60,14 @@ pub(super) struct Downloader<S: Sys> {
 }
 
 impl<S: Sys> Downloader<S> {
-    pub(super) fn new(log: &Rc<PartitionLog<S>>, stream: &Rc<Stream>) -> Self {
+    pub(in crate::storage) fn new(log: &Rc<PartitionLog<S>>, stream: &Rc<Stream>) -> Self {
         let tier = Rc::clone(&log.remote_part().tier);
         let (opening, queue, pending) = Default::default();
         Self { log: Rc::clone(log), tier, stream: Rc::clone(stream), opening, queue, pending }
     }
 
     /// Runs until the stream is closed.
-    pub(super) async fn run(self) {
+    pub(in crate::storage) async fn run(self) {
         // Order: the reader watches the log first.
         self.log.sys.yield_now().await;
         first_of(self.stream.until(|| self.stream.is_closed()), self.work()).await;

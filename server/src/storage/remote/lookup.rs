@@ -19,16 +19,16 @@ use super::cache::close_stalled;
 use super::download::Downloader;
 use super::objects::{Part, ReadFailure};
 use super::stream::{Phase, SharedRun, Stream};
-use crate::storage::PartitionLog;
+use crate::storage::log::PartitionLog;
 use crate::sys::{Class, Sys};
 use crate::task_sync::{Either, LocalBoxFuture, Signal, first_of};
 
 /// The reads of one log's remote records.
 #[derive(Default)]
-pub(super) struct LogReads {
-    pub(super) streams: RefCell<Vec<Rc<Stream>>>,
+pub(in crate::storage) struct LogReads {
+    pub(in crate::storage) streams: RefCell<Vec<Rc<Stream>>>,
     /// The part that the health report names as missing, and the offset that needs it.
-    pub(super) missing: Cell<Option<(Part, Offset)>>,
+    pub(in crate::storage) missing: Cell<Option<(Part, Offset)>>,
     /// Counts the events after which a lookup that had to wait is worth repeating.
     changes: Cell<u64>,
     changed: Signal,
@@ -202,7 +202,7 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Waits for the batches from a remote offset on, and returns them with the offset behind them. They are a part of
     /// the cache. The caller holds no lock, and drops the future when it has waited enough.
-    pub(super) fn await_remote(
+    pub(in crate::storage) fn await_remote(
         self: &Rc<Self>,
         offset: Offset,
         is_search: bool,
@@ -248,7 +248,7 @@ impl<S: Sys> PartitionLog<S> {
         self.remote.as_ref().map_or(0, |remote| remote.reads.changes.get())
     }
 
-    pub(super) fn notify_remote_readers(&self) {
+    pub(in crate::storage) fn notify_remote_readers(&self) {
         let reads = &self.remote_part().reads;
         reads.changes.update(|changes| changes + 1);
         reads.changed.raise();

@@ -1,19 +1,13 @@
 //! The remote part of a tiered log: its history, and the objects of its segments.
 
 mod cache;
-pub(crate) mod copy;
 mod download;
-pub(crate) mod ending;
-pub(crate) mod install;
-mod local_segments;
-pub(crate) mod lookup;
-pub(crate) mod lost_markers;
-pub(crate) mod memory;
-pub(crate) mod objects;
-pub(in crate::storage) mod offsets;
+mod lookup;
+mod memory;
+mod objects;
+mod offsets;
 mod read_back;
 mod stream;
-pub(in crate::storage) mod takeover;
 
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
@@ -29,12 +23,17 @@ use corelane_core::remote::objects::ObjectKeys;
 use corelane_core::remote::read_ahead::CacheSize;
 use corelane_core::remote::segment::RemoteSegment;
 use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
+use corelane_core::replication::PartitionKey;
 
 use self::cache::RemoteCache;
-use self::ending::DeletionRequest;
 use self::lookup::LogReads;
-use super::{PartitionKey, PartitionLog};
+pub(crate) use self::lookup::RemoteRecords;
+pub(super) use self::lookup::{Lookup, RemoteQuery};
+pub(crate) use self::memory::NodeDownloads;
+pub(super) use self::offsets::Searched;
 use crate::counters::remote::{RemoteCounters, note_attempt};
+use crate::storage::jobs::DeletionRequest;
+use crate::storage::log::PartitionLog;
 use crate::sys::Sys;
 use crate::task_sync::{LocalBoxFuture, Mutex, Semaphore};
 
@@ -76,7 +75,7 @@ pub(crate) struct RemoteTier<S: Sys> {
     /// Likewise.
     pub(crate) check_store: OnceCell<CheckStore>,
     cache: RemoteCache<S>,
-    installs: Rc<Semaphore>,
+    pub(in crate::storage) installs: Rc<Semaphore>,
 }
 
 impl<S: Sys> RemoteTier<S> {
@@ -187,7 +186,7 @@ pub(crate) struct RemoteLog<S: Sys> {
     /// `None` until the metadata topic has been read.
     history: RefCell<Option<RemoteHistory>>,
     reads: LogReads,
-    deletion: DeletionRequest,
+    pub(in crate::storage) deletion: DeletionRequest,
     /// An upload holds it from its last look at the log start until its copy is recorded as finished.
     pub(crate) finishing: Mutex,
 }

@@ -13,13 +13,13 @@ use corelane_core::remote::objects::ObjectKeys;
 use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
 
 use super::{Freshness, RemoteLog, damaged};
-use crate::storage::PartitionLog;
+use crate::storage::log::PartitionLog;
 use crate::sys::Sys;
 use crate::task_sync::LocalBoxFuture;
 
 /// The things that a read needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Part {
+pub(in crate::storage) enum Part {
     /// The record of a finished copy.
     Record,
     Manifest,
@@ -42,34 +42,34 @@ impl ReadFailure {
         self.missing.is_some()
     }
 
-    pub(super) fn passing(message: impl Into<String>) -> Self {
+    pub(in crate::storage) fn passing(message: impl Into<String>) -> Self {
         Self { message: message.into(), missing: None }
     }
 
-    pub(super) fn of_store(error: StoreError, part: Part, offset: Offset) -> Self {
+    pub(in crate::storage) fn of_store(error: StoreError, part: Part, offset: Offset) -> Self {
         let is_missing = matches!(error.fault, StoreFault::NotFound | StoreFault::Damaged);
         Self { message: error.message, missing: is_missing.then_some((part, offset)) }
     }
 
-    pub(super) fn corrupt(key: &str, error: &InvalidObject, part: Part, offset: Offset) -> Self {
+    pub(in crate::storage) fn corrupt(key: &str, error: &InvalidObject, part: Part, offset: Offset) -> Self {
         Self::of_store(damaged(key, error), part, offset)
     }
 }
 
 /// A remote segment with its manifest.
-pub(super) struct OpenSegment {
-    pub(super) readable: Readable,
+pub(in crate::storage) struct OpenSegment {
+    pub(in crate::storage) readable: Readable,
     /// The offset for which it was opened.
-    pub(super) from: Offset,
-    pub(super) keys: ObjectKeys,
-    pub(super) manifest: Arc<Manifest>,
+    pub(in crate::storage) from: Offset,
+    pub(in crate::storage) keys: ObjectKeys,
+    pub(in crate::storage) manifest: Arc<Manifest>,
 }
 
 /// Consecutive entries of an index.
-pub(super) struct Window {
-    pub(super) entries: Bytes,
+pub(in crate::storage) struct Window {
+    pub(in crate::storage) entries: Bytes,
     /// The place of the later entries in the `.indexes` object.
-    pub(super) rest: Range<u64>,
+    pub(in crate::storage) rest: Range<u64>,
 }
 
 impl<S: Sys> PartitionLog<S> {
@@ -79,7 +79,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// The segment that has the record at `offset`.
-    pub(super) async fn remote_segment(self: &Rc<Self>, offset: Offset) -> Result<Readable, ReadFailure> {
+    pub(in crate::storage) async fn remote_segment(self: &Rc<Self>, offset: Offset) -> Result<Readable, ReadFailure> {
         let find = |history: RemoteHistory| history.find(offset, self.machine.borrow().lineage());
         let mut found = self.remote_history().and_then(find);
         if found.is_none() {
@@ -101,7 +101,7 @@ impl<S: Sys> PartitionLog<S> {
         Ok(readable)
     }
 
-    pub(super) fn open_remote(
+    pub(in crate::storage) fn open_remote(
         &self,
         readable: Readable,
         from: Offset,
@@ -117,7 +117,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Reads the first entries of a part of an index.
-    pub(super) fn read_window<'a>(
+    pub(in crate::storage) fn read_window<'a>(
         &'a self,
         segment: &'a OpenSegment,
         index: Range<u64>,
@@ -142,7 +142,7 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Reads the entries around the point in an index where `lies_before` becomes false, including the last entry
     /// before it. A large index takes a few downloads, and no more memory than a small one.
-    pub(super) fn search_index<'a>(
+    pub(in crate::storage) fn search_index<'a>(
         &'a self,
         segment: &'a OpenSegment,
         index: Range<u64>,
@@ -172,7 +172,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Counts a failed read, and reports a missing object.
-    pub(super) async fn note_failure(self: &Rc<Self>, failure: &ReadFailure) {
+    pub(in crate::storage) async fn note_failure(self: &Rc<Self>, failure: &ReadFailure) {
         let remote = self.remote_part();
         remote.tier.counters.count(&self.topic, |totals| totals.fetch_errors += 1);
         let Some((part, offset)) = failure.missing else { return };
@@ -200,7 +200,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Ends the report of a missing part that has been read now.
-    pub(super) fn note_found(&self, part: Part, offsets: Range<Offset>) {
+    pub(in crate::storage) fn note_found(&self, part: Part, offsets: Range<Offset>) {
         let remote = self.remote_part();
         if remote.reads.missing.get().is_some_and(|(missing, offset)| missing == part && offsets.contains(&offset)) {
             remote.reads.missing.set(None);
@@ -211,7 +211,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Ends the report of a missing part whose records have been deleted. Returns whether the report stands.
-    pub(super) fn still_lacks_object(&self) -> bool {
+    pub(in crate::storage) fn still_lacks_object(&self) -> bool {
         let missing = &self.remote_part().reads.missing;
         if let Some((part, offset)) = missing.get().filter(|(_, offset)| !self.machine.borrow().is_remote(*offset)) {
             self.note_found(part, offset..offset.plus(1));

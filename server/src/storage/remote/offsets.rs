@@ -16,7 +16,7 @@ use corelane_core::remote::history::Readable;
 
 use super::Freshness;
 use super::objects::ReadFailure;
-use crate::storage::PartitionLog;
+use crate::storage::log::PartitionLog;
 use crate::sys::Sys;
 use crate::task_sync::{Either, LocalBoxFuture, first_of};
 

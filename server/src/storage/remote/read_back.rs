@@ -15,7 +15,7 @@ use corelane_core::remote::read_back::{Difference, Digest, LocalRecords, ReadBac
 use corelane_core::remote::store::{StoreCall, StoreError};
 
 use super::damaged;
-use crate::storage::PartitionLog;
+use crate::storage::log::PartitionLog;
 use crate::sys::Sys;
 
 impl<S: Sys> PartitionLog<S> {

@@ -1,0 +1,174 @@
+//! The directory of a partition: bound to a topic id when the log is opened, and renamed when the topic is deleted.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use corelane_core::base::{PartitionIndex, TopicId};
+use corelane_core::log::names::{DirectoryStage, PartitionDirectory, SegmentFile, SegmentFileKind};
+use corelane_core::log::partition_metadata::PartitionMetadata;
+use corelane_core::protocol::ErrorCode;
+use corelane_core::record::AppendError;
+use corelane_core::replication::PartitionKey;
+
+use super::reserve_file::{Priority, Reserve};
+use super::segment_files::remove_all;
+use super::unusable::unusable_log;
+use crate::storage::log::{PartitionLog, State};
+use crate::sys::Sys;
+use crate::task_sync::GroupCommit;
+
+pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
+
+/// Makes sure that the directory exists and belongs to this topic. A directory of another topic that had the same name
+/// is renamed, never overwritten. `root_syncs` shares the sync of the data directory, `root`, with logs that are opened
+/// at the same time.
+pub(in crate::storage) async fn ensure_owned<S: Sys>(
+    sys: &S,
+    root: &Path,
+    root_syncs: &GroupCommit,
+    topic: &str,
+    key: PartitionKey,
+    directory: &Path,
+) -> io::Result<()> {
+    let metadata = directory.join(PARTITION_METADATA);
+    if let Some(bytes) = sys.read_file(metadata.clone()).await? {
+        let text = String::from_utf8_lossy(&bytes);
+        match PartitionMetadata::parse(&text) {
+            Ok(found) if found.topic_id == key.topic => return Ok(()),
+            Ok(found) => {
+                let stage = DirectoryStage::Stray(unique(sys));
+                let aside = PartitionDirectory { topic: topic.to_owned(), partition: key.index, stage };
+                let aside = root.join(aside.name());
+                tracing::warn!(directory = %directory.display(), topic_id = %found.topic_id, aside = %aside.display(),
+                    "directory belongs to another topic and is put aside");
+                sys.rename(directory.to_owned(), aside).await?;
+            }
+            // A crash can leave the file empty. It is written before the first record.
+            Err(_) if bytes.is_empty() => {}
+            Err(error) => {
+                let message =
+                    format!("{}: {error}; remove the file if the directory belongs to {topic}", metadata.display());
+                return Err(unusable_log(message));
+            }
+        }
+    }
+    sys.create_directory(directory.to_owned()).await?;
+    let text = PartitionMetadata { topic_id: key.topic }.to_text();
+    sys.replace_file(&metadata, Bytes::from(text)).await?;
+    root_syncs.share(|| sys.sync_directory(root.to_owned())).await
+}
+
+/// Whether a directory has a segment, and does not belong to another topic of the same name.
+pub(crate) async fn has_log<S: Sys>(sys: &S, directory: &Path, key: PartitionKey) -> io::Result<bool> {
+    let entries = match sys.list(directory.to_owned()).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+        entries => entries?,
+    };
+    let mut files = entries.iter().filter_map(|entry| SegmentFile::parse(&entry.name));
+    Ok(files.any(|file| file.kind == SegmentFileKind::Log) && !is_of_other_topic(sys, directory, key).await?)
+}
+
+async fn is_of_other_topic<S: Sys>(sys: &S, directory: &Path, key: PartitionKey) -> io::Result<bool> {
+    let metadata = sys.read_file(directory.join(PARTITION_METADATA)).await?.unwrap_or_default();
+    Ok(PartitionMetadata::parse(&String::from_utf8_lossy(&metadata)).is_ok_and(|found| found.topic_id != key.topic))
+}
+
+/// Makes the name of a renamed directory unique.
+pub(in crate::storage) fn unique<S: Sys>(sys: &S) -> String {
+    format!("{:016x}{:016x}", sys.random(), sys.random())
+}
+
+/// The stage of a directory that has lost its partition, from a unique id. A start removes only a deleted one.
+pub(crate) type Fate = fn(String) -> DirectoryStage;
+
+/// Gives the directory of a partition in `root` the name of its fate, and returns its new path.
+async fn rename_as<S: Sys>(
+    sys: &S,
+    root: &Path,
+    topic: &str,
+    index: PartitionIndex,
+    fate: Fate,
+) -> io::Result<PathBuf> {
+    let live = PartitionDirectory::live(topic, index);
+    let from = root.join(live.name());
+    let to = root.join(PartitionDirectory { stage: fate(unique(sys)), ..live }.name());
+    // The longer name may need another block in the data directory.
+    Reserve::beside(sys, &from, Priority::MetadataLog).write(|| sys.rename(from.clone(), to.clone())).await?;
+    Ok(to)
+}
+
+/// Renames the directory of a deleted log that was never opened, and returns its new path. `None` if there is no
+/// directory, or if it belongs to another topic of that name.
+pub(crate) async fn retire_refused<S: Sys>(
+    sys: &S,
+    root: &Path,
+    topic: &str,
+    key: PartitionKey,
+    fate: Fate,
+) -> io::Result<Option<PathBuf>> {
+    let directory = root.join(PartitionDirectory::live(topic, key.index).name());
+    if is_of_other_topic(sys, &directory, key).await? {
+        return Ok(None);
+    }
+    match rename_as(sys, root, topic, key.index, fate).await {
+        Ok(deleted) => sys.sync_directory(root.to_owned()).await.map(|()| Some(deleted)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Removes the partitions of topics that were deleted while this node was down. No log may be open.
+pub(crate) async fn remove_topics<S: Sys>(sys: &S, root: &Path, removed: &BTreeSet<TopicId>) -> io::Result<()> {
+    if removed.is_empty() {
+        return Ok(());
+    }
+    let entries = sys.list(root.to_owned()).await?;
+    let folders = entries.iter().filter(|it| it.is_directory).filter_map(|it| PartitionDirectory::parse(&it.name));
+    for folder in folders.filter(|folder| folder.stage == DirectoryStage::Live) {
+        let metadata = sys.read_file(root.join(folder.name()).join(PARTITION_METADATA)).await?.unwrap_or_default();
+        if PartitionMetadata::parse(&String::from_utf8_lossy(&metadata)).is_ok_and(|it| removed.contains(&it.topic_id))
+        {
+            let deleted = rename_as(sys, root, &folder.topic, folder.partition, DirectoryStage::Deleted).await?;
+            // Order: a folder that had its name and no topic id would pass for the log of the next such topic.
+            sys.sync_directory(root.to_owned()).await?;
+            remove_tree(sys, deleted).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Removes a partition's directory and the files in it.
+pub(crate) async fn remove_tree<S: Sys>(sys: &S, directory: PathBuf) -> io::Result<()> {
+    // Another task may remove some of the files at the same time, such as those of deleted segments.
+    let files = sys.list(directory.clone()).await?;
+    remove_all(sys, files.into_iter().map(|entry| directory.join(entry.name))).await?;
+    sys.remove_directory(directory).await
+}
+
+impl<S: Sys> PartitionLog<S> {
+    /// Makes the log of a deleted topic refuse further appends.
+    pub(crate) fn close_as_deleted(&self) {
+        self.state.set(State::Closed);
+        self.writer.journaling.release();
+        self.notify_readers();
+        self.queue.wake_roll_requesters();
+    }
+
+    /// Closes the log of a deleted topic and renames its directory, so that a topic of the same name can be created at
+    /// once. Returns the new path. After a crash, the next start removes a deleted directory.
+    pub(crate) async fn retire(&self, for_appends: ErrorCode, fate: Fate) -> io::Result<PathBuf> {
+        self.close_as_deleted();
+        self.queue.drained().await;
+        let _guard = self.maintenance.lock().await;
+        self.writer.sync_task.ended().await;
+        self.writer.unsynced.close_logs();
+        self.pending.refuse_all(&AppendError::new(for_appends, "the topic was deleted, or its replica has moved"));
+        self.acknowledge();
+        let root = self.files.directory().parent().map(Path::to_owned).unwrap_or_default();
+        let deleted = rename_as(&self.sys, &root, &self.topic, self.key.index, fate).await?;
+        self.files.retry_opening(|| self.sys.sync_directory(root.clone())).await?;
+        Ok(deleted)
+    }
+}

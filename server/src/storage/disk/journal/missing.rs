@@ -1,0 +1,126 @@
+//! Removes the tokens of the last run at a start, and notices those whose journal is missing.
+//!
+//! | step | in the log's folder | a crash here |
+//! | --- | --- | --- |
+//! | the start refuses the directory | the token | it is refused again |
+//! | the operator creates [`ACCEPTANCE`], and a start renames the token | [`Token::LOST`] | the next start renames the rest |
+//! | that file is removed | the same | the log still counts as lost |
+//! | the loss is reported, and the log is opened | no token | nothing is left to do |
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+use corelane_core::limits::FILES_AT_ONCE_MAX;
+use corelane_core::log::PreviousRun;
+use corelane_core::log::journal::{Token, file_name};
+use corelane_core::log::names::{DirectoryStage, PartitionDirectory, SegmentFile};
+
+use crate::storage::disk::segment_files::remove_all;
+use crate::sys::{DirectoryEntry, OpenMode, Sys};
+use crate::task_sync::for_each_at_most;
+
+/// The file in a data directory with which an operator accepts the loss of its journals, for one start.
+pub(in crate::storage) const ACCEPTANCE: &str = "accept-journal-loss";
+
+/// Removes all tokens from the folders among `names`, once the journals are `replayed`.
+///
+/// # Errors
+/// The disk fails, or a journal is missing that may have had the only copy of records. No token is removed then.
+pub(in crate::storage) async fn settle_tokens<S: Sys>(
+    sys: &S,
+    root: &Path,
+    names: &[DirectoryEntry],
+    replayed: &[&str],
+    previous: PreviousRun,
+) -> io::Result<()> {
+    let mut found = find_tokens(sys, root, names).await?;
+    let is_accepted = names.iter().any(|entry| entry.name == ACCEPTANCE);
+    let holders = found.values().filter(|tokens| !tokens.is_empty()).count();
+    let missing_journal =
+        |token: &Token| token.shard().map(file_name).filter(|name| !replayed.contains(&name.as_str()));
+    let mut orphans =
+        found.iter().filter_map(|(folder, tokens)| Some((folder, tokens.iter().find_map(missing_journal)?)));
+    let may_lack_records = previous == PreviousRun::OtherBoot;
+    if let Some((folder, journal)) = orphans.next() {
+        if !may_lack_records {
+            tracing::warn!(path = %root.join(journal).display(),
+                "a journal is missing; the machine has not crashed, so the segments have its records");
+        } else if !is_accepted {
+            return Err(refusal(root, &journal, folder, orphans.count() + 1));
+        }
+    } else if may_lack_records && replayed.is_empty() && holders > 0 {
+        tracing::warn!(path = %root.display(), logs = holders,
+            "an earlier release has used a journal here, and none is left. That is normal after five idle minutes; but \
+             if the directory was copied without its hidden files, strict topics may lack acknowledged records");
+    }
+    // A killed run may have removed a token, or renamed its folder, without a sync. That token must not return either.
+    let syncs_all = is_accepted || !replayed.is_empty();
+    if syncs_all {
+        sys.sync_directory(root.to_owned()).await?;
+    }
+    found.retain(|_, tokens| syncs_all || !tokens.is_empty());
+    for_each_folder(found.keys().copied().collect(), async |name| {
+        let folder = root.join(name);
+        if let Some(token) = found[name].iter().find(|token| may_lack_records && missing_journal(token).is_some()) {
+            sys.rename(folder.join(token.file().name()), folder.join(Token::LOST.file().name())).await?;
+        }
+        remove_all(sys, found[name].iter().map(|token| folder.join(token.file().name()))).await?;
+        sys.sync_directory(folder).await
+    })
+    .await
+}
+
+/// Whether the log in a folder may lack records, because the loss of its journal was accepted.
+pub(crate) async fn has_lost_journal<S: Sys>(sys: &S, folder: &Path) -> io::Result<bool> {
+    match sys.open(folder.join(Token::LOST.file().name()), OpenMode::Read).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        opened => opened.map(|_| true),
+    }
+}
+
+fn refusal(root: &Path, journal: &str, folder: &str, logs: usize) -> io::Error {
+    io::Error::other(format!(
+        "{journal} is missing or empty, so {folder} may lack acknowledged records (logs in that state: {logs}). If the \
+         directory is a copy, copy it again with its hidden files, as `cp -a OLD/. NEW` does. To go on without those \
+         records, create the empty file {} and start again; a broker fetches them from the other replicas",
+        root.join(ACCEPTANCE).display()
+    ))
+}
+
+/// Lists every live folder, with its tokens.
+async fn find_tokens<'a, S: Sys>(
+    sys: &S,
+    root: &Path,
+    names: &'a [DirectoryEntry],
+) -> io::Result<BTreeMap<&'a str, Vec<Token>>> {
+    use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
+
+    let is_live = |name: &&str| PartitionDirectory::parse(name).is_some_and(|it| it.stage == DirectoryStage::Live);
+    let found = RefCell::new(BTreeMap::new());
+    for_each_folder(names.iter().map(|entry| entry.name.as_str()).filter(is_live).collect(), async |name| {
+        let files = match sys.list(root.join(name)).await {
+            // The opening of this one log reports that.
+            Err(error) if matches!(error.kind(), NotADirectory | NotFound | PermissionDenied) => return Ok(()),
+            files => files?,
+        };
+        let tokens = files.iter().filter_map(|file| Token::of(SegmentFile::parse(&file.name)?));
+        let tokens: Vec<Token> = tokens.filter(|token| *token != Token::LOST).collect();
+        found.borrow_mut().insert(name, tokens);
+        Ok(())
+    })
+    .await?;
+    Ok(found.into_inner())
+}
+
+async fn for_each_folder<'a>(names: Vec<&'a str>, work: impl AsyncFn(&'a str) -> io::Result<()>) -> io::Result<()> {
+    let failure = Cell::new(None);
+    let one = async |name: &'a str| {
+        if let Err(error) = work(name).await {
+            failure.set(Some(io::Error::new(error.kind(), format!("{name}: {error}"))));
+        }
+    };
+    for_each_at_most(FILES_AT_ONCE_MAX, names, &one).await;
+    failure.take().map_or(Ok(()), Err)
+}

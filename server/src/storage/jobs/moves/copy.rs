@@ -1,0 +1,266 @@
+//! Copies the files of a log, in passes. Each pass brings the copy to the state that the log had at its beginning.
+//!
+//! A `.log` only grows, so a pass continues it. The other files of an ended segment no longer change, and are copied
+//! once. Those that may change in place wait for the last pass, during which nothing writes to the log.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use corelane_core::base::{FilePosition, Offset};
+use corelane_core::limits::{
+    LOG_MOVE_PIECE_BYTES, LOG_MOVE_UNSYNCED_BYTES_MAX, LOG_MOVE_UNSYNCED_FILES_MAX, MOVE_MARGIN_BYTES,
+};
+use corelane_core::log::cut_file::CutFile;
+use corelane_core::log::names::{FileStage, PartitionDirectory, SegmentFile, SegmentFileKind};
+use corelane_core::log::partition_metadata::PartitionMetadata;
+
+use super::table::MoveError;
+use crate::storage::disk::{Credit, MoveFolder, PARTITION_METADATA, UNFINISHED, remove_all};
+use crate::storage::local::LEADER_EPOCH_FILE;
+use crate::storage::log::PartitionLog;
+use crate::sys::{DirectoryEntry, OpenMode, Sys};
+use crate::task_sync::{LocalBoxFuture, all_of};
+
+/// A file that the current pass copies.
+struct DueFile {
+    name: String,
+    position: u64,
+    /// Set for a `.log`, whose file may have zeros or a part of a write behind its batches.
+    end: Option<u64>,
+}
+
+pub(crate) struct LogCopy<S: Sys> {
+    pub(in crate::storage) log: Rc<PartitionLog<S>>,
+    pub(crate) folder: MoveFolder,
+    pub(in crate::storage) credit: Rc<Credit>,
+    /// The length of each copied file.
+    lengths: BTreeMap<String, u64>,
+    /// The sum of those of the `.log` files.
+    segment_bytes: u64,
+    /// The next one is the last.
+    due: Vec<DueFile>,
+    /// The source and the target of that one.
+    open: Option<(S::File, S::File)>,
+    is_last_pass: bool,
+    unsynced: Vec<S::File>,
+    unsynced_bytes: u64,
+}
+
+impl<S: Sys> LogCopy<S> {
+    /// `credit` is that of the data directory `root`.
+    pub(crate) fn new(log: &Rc<PartitionLog<S>>, root: &Path, credit: Rc<Credit>) -> Self {
+        Self {
+            log: Rc::clone(log),
+            folder: MoveFolder::new_copy(&log.sys, root, PartitionDirectory::live(&log.topic, log.key.index)),
+            credit,
+            lengths: BTreeMap::new(),
+            segment_bytes: 0,
+            due: Vec::new(),
+            open: None,
+            is_last_pass: false,
+            unsynced: Vec::new(),
+            unsynced_bytes: 0,
+        }
+    }
+
+    pub(crate) async fn create_folder(&mut self) -> io::Result<()> {
+        let sys = &self.log.sys;
+        let live = self.folder.root.join(&self.log.name);
+        match sys.list(live.clone()).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+            Ok(_) => return Err(in_the_way(&live)),
+        }
+        let path = self.folder.path();
+        sys.create_directory(path.clone()).await?;
+        self.log.files.open(self.folder.mark_in(&path), OpenMode::Create).await?;
+        self.log.files.open(path.join(UNFINISHED), OpenMode::Create).await?;
+        // The copy may be all that is left one day, and only this file knows the remote records of a tiered log.
+        if let Some(epochs) = sys.read_file(self.log.files.directory().join(LEADER_EPOCH_FILE)).await? {
+            self.lengths.insert(LEADER_EPOCH_FILE.to_owned(), epochs.len() as u64);
+            sys.replace_file(&path.join(LEADER_EPOCH_FILE), epochs).await?;
+        }
+        let text = PartitionMetadata { topic_id: self.log.key.topic }.to_text();
+        sys.replace_file(&path.join(PARTITION_METADATA), Bytes::from(text)).await?;
+        sys.sync_directory(self.folder.root.clone()).await
+    }
+
+    pub(crate) fn copied_bytes(&self) -> u64 {
+        self.segment_bytes
+    }
+
+    /// The bytes of the segments that the current pass has yet to copy.
+    pub(crate) fn due_bytes(&self) -> u64 {
+        self.due.iter().map(|file| file.end.unwrap_or(0).saturating_sub(file.position)).sum()
+    }
+
+    /// Finds the files to copy, and removes those that the log no longer has.
+    #[inline(never)]
+    pub(crate) fn begin_pass(&mut self) -> LocalBoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            let log = Rc::clone(&self.log);
+            // Order: the segments below this one had ended before their files were listed.
+            let active = log.machine.borrow().active().base;
+            let entries = log.files.retry_opening(|| log.sys.list(log.files.directory().clone())).await?;
+            let mut obsolete = std::mem::take(&mut self.lengths);
+            self.segment_bytes = 0;
+            self.due.clear();
+            for entry in entries.into_iter().rev() {
+                log.sys.pace_small_step().await;
+                if entry.is_directory {
+                    return Err(in_the_way(&log.files.directory().join(entry.name)));
+                }
+                self.plan_file(entry, active, &mut obsolete);
+            }
+            let path = self.folder.path();
+            remove_all(&log.sys, Vec::from_iter(obsolete.into_keys().map(|name| path.join(name)))).await
+        })
+    }
+
+    /// Takes the file out of `obsolete` if its copy can stay.
+    fn plan_file(&mut self, entry: DirectoryEntry, active: Offset, obsolete: &mut BTreeMap<String, u64>) {
+        let DirectoryEntry { name, len, .. } = entry;
+        let is_settled = match SegmentFile::parse(&name) {
+            // These are deleted segments, and the tokens of the source's journal.
+            Some(file) if file.stage != FileStage::Live => return,
+            Some(SegmentFile { base_offset, kind: SegmentFileKind::Log, .. }) => {
+                let Some(end) = self.written_bytes(base_offset) else { return };
+                let copied = obsolete.remove(&name);
+                if let Some(bytes) = copied {
+                    self.segment_bytes += bytes;
+                    self.lengths.insert(name.clone(), bytes);
+                }
+                if copied < Some(end) {
+                    self.due.push(DueFile { name, position: copied.unwrap_or(0), end: Some(end) });
+                }
+                return;
+            }
+            Some(file) => file.base_offset < active,
+            None if name == PARTITION_METADATA => return,
+            None if name == LEADER_EPOCH_FILE && !self.is_last_pass => {
+                return self.lengths.extend(obsolete.remove_entry(&name));
+            }
+            None => CutFile::parse(&name).is_some(),
+        };
+        if is_settled && obsolete.get(&name) == Some(&len) {
+            obsolete.remove(&name);
+            self.lengths.insert(name, len);
+        } else if is_settled || self.is_last_pass {
+            self.due.push(DueFile { name, position: 0, end: None });
+        }
+    }
+
+    fn written_bytes(&self, base: Offset) -> Option<u64> {
+        let machine = self.log.machine.borrow();
+        let index = machine.segments().binary_search_by_key(&base, |segment| segment.base).ok()?;
+        Some(if base == machine.active().base { machine.written_bytes() } else { machine.segments()[index].bytes })
+    }
+
+    /// Copies the next piece, and returns its size. `None` once the files of the pass are complete and synced.
+    #[inline(never)]
+    pub(crate) fn step(&mut self) -> LocalBoxFuture<'_, io::Result<Option<u64>>> {
+        Box::pin(async move {
+            self.log.sys.pace().await;
+            if self.due.is_empty()
+                || self.unsynced_bytes >= LOG_MOVE_UNSYNCED_BYTES_MAX
+                || self.unsynced.len() >= LOG_MOVE_UNSYNCED_FILES_MAX
+            {
+                self.sync().await?;
+            }
+            let Some(file) = self.due.pop() else { return Ok(None) };
+            self.copy_piece(file).await.map(Some)
+        })
+    }
+
+    async fn copy_piece(&mut self, file: DueFile) -> io::Result<u64> {
+        let Some((source, target)) = self.open_files(&file.name).await? else { return Ok(0) };
+        let sys = &self.log.sys;
+        let end = file.end.map_or_else(|| sys.len(&source), Ok)?;
+        let wanted = end.saturating_sub(file.position).min(LOG_MOVE_PIECE_BYTES);
+        let position = FilePosition(file.position);
+        let piece = sys.read_at(&source, position, wanted as usize).await?;
+        let bytes = piece.len() as u64;
+        if bytes < wanted && file.end.is_some() {
+            self.log.truncations_ended().await;
+            return Err(io::Error::other(format!("{} is shorter than its records", file.name)));
+        }
+        if self.credit.floor().is_within(MOVE_MARGIN_BYTES) || !self.credit.spend(bytes) {
+            return Err(io::Error::other(MoveError::NoRoom));
+        }
+        if bytes > 0 {
+            sys.pace().await;
+            sys.write_at(&target, position, vec![piece]).await?;
+        }
+        let copied = file.position + bytes;
+        self.unsynced_bytes += bytes;
+        self.segment_bytes += file.end.map_or(0, |_| bytes);
+        if copied < end && bytes > 0 {
+            // Only a hint: a device error shows at the sync.
+            let _ = sys.writeback(&target, position, bytes).await;
+            self.due.push(DueFile { position: copied, ..file });
+            self.open = Some((source, target));
+        } else {
+            self.lengths.insert(file.name, copied);
+            self.unsynced.push(target);
+        }
+        Ok(bytes)
+    }
+
+    /// `None` if the file has expired since it was listed.
+    async fn open_files(&mut self, name: &str) -> io::Result<Option<(S::File, S::File)>> {
+        if self.open.is_some() {
+            return Ok(self.open.take());
+        }
+        let files = &self.log.files;
+        let source = match files.open(files.directory().join(name), OpenMode::Read).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            source => source?,
+        };
+        Ok(Some((source, files.open(self.folder.path().join(name), OpenMode::Create).await?)))
+    }
+
+    async fn sync(&mut self) -> io::Result<()> {
+        let sys = &self.log.sys;
+        let files = self.unsynced.iter().chain(self.open.iter().map(|(_, target)| target));
+        all_of(files.map(|file| sys.sync_data(file)).collect()).await.into_iter().collect::<io::Result<()>>()?;
+        self.unsynced.clear();
+        self.unsynced_bytes = 0;
+        // A directory without a floor counts no bytes.
+        if self.credit.floor().bytes() == 0
+            && sys.disk_space(self.folder.root.clone()).await?.usable_bytes < self.due_bytes() + MOVE_MARGIN_BYTES
+        {
+            return Err(io::Error::other(MoveError::NoRoom));
+        }
+        Ok(())
+    }
+
+    /// Makes the last pass, and returns the copy of the active `.log`. The caller has the log to itself.
+    pub(in crate::storage) async fn complete(&mut self) -> io::Result<S::File> {
+        self.is_last_pass = true;
+        self.begin_pass().await?;
+        while self.step().await?.is_some() {}
+        let path = self.folder.path();
+        self.log.sys.remove_file(path.join(UNFINISHED)).await?;
+        self.log.sys.sync_directory(path.clone()).await?;
+        self.check_files().await?;
+        let active = SegmentFile::live(self.log.machine.borrow().active().base, SegmentFileKind::Log);
+        self.log.files.open(path.join(active.name()), OpenMode::Write).await
+    }
+
+    /// Another program may have removed a file from either folder.
+    async fn check_files(&self) -> io::Result<()> {
+        let entries = self.log.sys.list(self.folder.path()).await?;
+        let whole = entries.iter().filter(|entry| self.lengths.get(&entry.name) == Some(&entry.len)).count();
+        if whole != self.lengths.len() || self.segment_bytes != self.log.checkpoint_offsets().bytes {
+            return Err(io::Error::other("a file of the log or of its copy is missing"));
+        }
+        Ok(())
+    }
+}
+
+fn in_the_way(folder: &Path) -> io::Error {
+    io::Error::other(format!("{} is not part of the log; move it out of the data directory", folder.display()))
+}

@@ -1,0 +1,199 @@
+//! The files that a log holds open, and how it opens others when descriptors are short.
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::rc::Rc;
+
+use corelane_core::base::Offset;
+use corelane_core::compact::CompactCollect;
+use corelane_core::log::names::SegmentFileKind;
+
+use super::open_files::OpenFiles;
+use crate::storage::disk::{Priority, Reserve, path_of};
+use crate::sys::{OpenMode, Sys};
+
+/// Open files of one segment.
+struct SegmentFiles<S: Sys> {
+    log: Option<S::File>,
+    offset_index: Option<S::File>,
+    time_index: Option<S::File>,
+}
+
+impl<S: Sys> SegmentFiles<S> {
+    fn of_log(log: S::File) -> Self {
+        Self { log: Some(log), offset_index: None, time_index: None }
+    }
+
+    fn slot(&mut self, kind: SegmentFileKind) -> &mut Option<S::File> {
+        match kind {
+            SegmentFileKind::OffsetIndex => &mut self.offset_index,
+            SegmentFileKind::TimeIndex => &mut self.time_index,
+            _ => &mut self.log,
+        }
+    }
+
+    fn close_indexes(&mut self) {
+        self.offset_index = None;
+        self.time_index = None;
+    }
+}
+
+/// Open files of a log's segments, by base offset. The last segment is the active one, whose `.log` is always open.
+pub(in crate::storage) struct LogFiles<S: Sys> {
+    sys: S,
+    opened_in: PathBuf,
+    /// After a move: the log's folder in each data directory. No path is ever replaced, so tasks can borrow them.
+    folders: OnceCell<Vec<PathBuf>>,
+    folder_index: Cell<usize>,
+    pub(in crate::storage) open_files: Rc<OpenFiles<S>>,
+    priority: Priority,
+    segments: RefCell<BTreeMap<Offset, SegmentFiles<S>>>,
+    /// The base and the `.log` of the last of them, which each append and most reads need.
+    active: RefCell<(Offset, S::File)>,
+}
+
+impl<S: Sys> LogFiles<S> {
+    /// Only the `.log` of the active segment is open.
+    pub(in crate::storage) fn new(
+        sys: &S,
+        directory: PathBuf,
+        open_files: Rc<OpenFiles<S>>,
+        priority: Priority,
+        active: Offset,
+        log: S::File,
+    ) -> Rc<Self> {
+        let segments = RefCell::new([(active, SegmentFiles::of_log(log.clone()))].collect_map());
+        Rc::new(Self {
+            sys: sys.clone(),
+            opened_in: directory,
+            folders: OnceCell::new(),
+            folder_index: Cell::new(0),
+            open_files,
+            priority,
+            segments,
+            active: RefCell::new((active, log)),
+        })
+    }
+
+    /// The log's folder.
+    pub(in crate::storage) fn directory(&self) -> &PathBuf {
+        self.folders.get().map_or(&self.opened_in, |folders| &folders[self.folder_index.get()])
+    }
+
+    /// Opens files in one of `folders` from now on. Those are the same at each call.
+    pub(in crate::storage) fn move_to(&self, folders: Vec<PathBuf>, index: usize) {
+        self.folders.get_or_init(|| folders);
+        self.folder_index.set(index);
+    }
+
+    /// Closes everything and goes on with another file of the active segment.
+    pub(in crate::storage) fn reset(&self, active: Offset, log: S::File) {
+        self.segments.borrow_mut().clear();
+        self.begin_segment(active, log);
+    }
+
+    /// The `.log` of the active segment.
+    pub(in crate::storage) fn active_log(&self) -> S::File {
+        self.active.borrow().1.clone()
+    }
+
+    /// The `.log` of a segment, if it is open.
+    pub(in crate::storage) fn log(&self, base: Offset) -> Option<S::File> {
+        self.segments.borrow().get(&base).and_then(|files| files.log.clone())
+    }
+
+    fn get(&self, base: Offset, kind: SegmentFileKind) -> Option<S::File> {
+        if kind == SegmentFileKind::Log && base == self.active.borrow().0 {
+            return Some(self.active_log());
+        }
+        self.segments.borrow_mut().get_mut(&base).and_then(|files| files.slot(kind).clone())
+    }
+
+    fn insert(&self, base: Offset, kind: SegmentFileKind, file: S::File) {
+        let mut files = self.segments.borrow_mut();
+        let none = SegmentFiles { log: None, offset_index: None, time_index: None };
+        *files.entry(base).or_insert(none).slot(kind) = Some(file);
+    }
+
+    /// Closes the indexes of the active segment.
+    pub(in crate::storage) fn close_active_indexes(&self) {
+        self.segments.borrow_mut().values_mut().next_back().into_iter().for_each(SegmentFiles::close_indexes);
+    }
+
+    /// Makes the segment at `base` the active one.
+    pub(in crate::storage) fn begin_segment(&self, base: Offset, log: S::File) {
+        self.active.replace((base, log.clone()));
+        self.segments.borrow_mut().insert(base, SegmentFiles::of_log(log));
+    }
+
+    /// Closes the files of a segment that has ended.
+    pub(in crate::storage) fn close(&self, base: Offset) {
+        self.segments.borrow_mut().remove(&base);
+    }
+
+    /// Closes the files of a segment that can be opened again when they are needed: all but the active `.log`. Returns
+    /// true if the `.log` of an ended segment stays because it is in use. The next reader would open it a second time.
+    pub(in crate::storage) fn close_unneeded(&self, base: Offset) -> bool {
+        let mut segments = self.segments.borrow_mut();
+        let Some(files) = segments.get_mut(&base) else { return false };
+        files.close_indexes();
+        if base == self.active.borrow().0 {
+            return false;
+        }
+        let is_in_use = files.log.as_ref().is_some_and(S::is_shared);
+        if !is_in_use {
+            segments.remove(&base);
+        }
+        is_in_use
+    }
+
+    /// The space for small writes on a full disk.
+    pub(in crate::storage) fn reserve(&self) -> Reserve<'_, S> {
+        Reserve::beside(&self.sys, self.directory(), self.priority)
+    }
+
+    /// Opens a file that the caller holds itself.
+    pub(in crate::storage) async fn open(&self, path: PathBuf, mode: OpenMode) -> io::Result<S::File> {
+        self.open_files.open(&self.sys, path, mode).await
+    }
+
+    /// A file of a segment, opened for reading if it is not open.
+    pub(in crate::storage) async fn segment_file(
+        self: &Rc<Self>,
+        base: Offset,
+        kind: SegmentFileKind,
+    ) -> io::Result<S::File> {
+        // Appends share the indexes of the active segment.
+        let mode = if base == self.active.borrow().0 { OpenMode::Write } else { OpenMode::Read };
+        self.opened_file(base, kind, mode).await
+    }
+
+    /// A file of a segment, opened in `mode` if it is not open.
+    pub(in crate::storage) async fn opened_file(
+        self: &Rc<Self>,
+        base: Offset,
+        kind: SegmentFileKind,
+        mode: OpenMode,
+    ) -> io::Result<S::File> {
+        if let Some(file) = self.get(base, kind) {
+            return Ok(file);
+        }
+        let file = Box::pin(self.open_files.open(&self.sys, path_of(self.directory(), base, kind), mode)).await?;
+        if let Some(opened_meanwhile) = self.get(base, kind) {
+            return Ok(opened_meanwhile);
+        }
+        self.insert(base, kind, file.clone());
+        self.open_files.note_opened(self, base);
+        Ok(file)
+    }
+
+    /// Runs an operation that opens files, and waits some seconds if the process has no descriptor for them.
+    pub(in crate::storage) async fn retry_opening<T, F>(&self, operation: impl Fn() -> F) -> io::Result<T>
+    where
+        F: Future<Output = io::Result<T>>,
+    {
+        self.open_files.retry(&self.sys, operation).await
+    }
+}

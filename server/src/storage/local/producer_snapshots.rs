@@ -1,0 +1,149 @@
+//! The idempotent producers of a partition, and the snapshots from which a recovery restores them.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::io;
+
+use bytes::Bytes;
+use corelane_core::base::{FilePosition, Offset};
+use corelane_core::limits::PRODUCERS_PER_STEP_MAX;
+use corelane_core::log::names::SegmentFileKind;
+use corelane_core::log::producers::{RECENT_BATCHES_FILE, SnapshotBuilder};
+use corelane_core::partition::Segment;
+use corelane_core::protocol::messages::describe_producers_response::ProducerState;
+
+use super::LogWriter;
+use crate::storage::disk::{path_of, remove_all};
+use crate::storage::log::PartitionLog;
+use crate::sys::{OpenMode, Sys};
+
+/// The newest producer snapshots are kept: one may be damaged, and one may lie beyond what was synced.
+///
+/// An older one stays if a segment begins at it. The checkpointed recovery point may lie far behind, and a truncation
+/// may go back far. Kafka's tiered storage also needs one for each segment.
+const SNAPSHOTS_KEPT: usize = 3;
+
+/// The producers that a partition knows. They may be millions, so `charge` must grant their bytes first.
+pub(crate) fn producers<S: Sys>(
+    log: &PartitionLog<S>,
+    charge: impl FnOnce(usize) -> bool,
+) -> Option<Vec<ProducerState>> {
+    let machine = log.machine.borrow();
+    let states = machine.producers().iter().map(|(id, entry)| ProducerState {
+        producer_id: id,
+        producer_epoch: i32::from(entry.epoch.0),
+        last_sequence: entry.last_sequence(),
+        last_timestamp: entry.last_timestamp,
+        coordinator_epoch: entry.coordinator_epoch,
+        current_txn_start_offset: entry.transaction_start.unwrap_or(Offset(-1)),
+    });
+    charge(machine.producers().len() * size_of::<ProducerState>()).then(|| states.collect())
+}
+
+/// The producer snapshots in a partition's directory, by the offsets that name them.
+pub(in crate::storage) struct ProducerSnapshots(RefCell<BTreeSet<Offset>>);
+
+impl ProducerSnapshots {
+    pub(in crate::storage) fn new(offsets: BTreeSet<Offset>) -> Self {
+        Self(RefCell::new(offsets))
+    }
+
+    /// Applies the result of a recovery.
+    pub(in crate::storage) fn reset(&self, offsets: BTreeSet<Offset>) {
+        *self.0.borrow_mut() = offsets;
+    }
+
+    pub(in crate::storage) fn add(&self, offset: Offset) {
+        self.0.borrow_mut().insert(offset);
+    }
+
+    /// Forgets the last snapshot before the newest ones, unless a segment begins at it.
+    fn take_surplus(&self, segments: &[Segment]) -> Option<Offset> {
+        let mut offsets = self.0.borrow_mut();
+        let older = *offsets.iter().nth_back(SNAPSHOTS_KEPT)?;
+        segments.binary_search_by_key(&older, |segment| segment.base).err().and_then(|_| offsets.take(&older))
+    }
+
+    /// Forgets the oldest snapshot if it lies below `end`, and another one does not.
+    fn take_below(&self, end: Offset) -> Option<Offset> {
+        let mut offsets = self.0.borrow_mut();
+        if *offsets.first()? < end && *offsets.last()? >= end { offsets.pop_first() } else { None }
+    }
+}
+
+impl<S: Sys> LogWriter<S> {
+    /// Writes a snapshot of the producers as of the log's end.
+    pub(in crate::storage) async fn write_producer_snapshot(&self) -> io::Result<()> {
+        let (end, contents) = self.take_producer_snapshot().await;
+        self.store_producer_snapshot(end, contents).await
+    }
+
+    /// The log's end, and the snapshot as of it. The caller holds back appends, because many producers take turns.
+    pub(in crate::storage) async fn take_producer_snapshot(&self) -> (Offset, Bytes) {
+        let end = self.machine.borrow().log_end();
+        let count = self.machine.borrow().producers().len();
+        let mut builder = SnapshotBuilder::new(count);
+        for step in 0..count.div_ceil(PRODUCERS_PER_STEP_MAX) {
+            if step > 0 {
+                self.sys.pace().await;
+            }
+            let machine = self.machine.borrow();
+            if machine.producers().len() != count || machine.log_end() != end {
+                // The expiry does not wait for the append queue.
+                return (machine.log_end(), machine.producers().to_snapshot());
+            }
+            builder.add(machine.producers(), PRODUCERS_PER_STEP_MAX);
+        }
+        (end, builder.finish())
+    }
+
+    /// Writes a snapshot as of `end`, and removes those that it makes needless.
+    pub(in crate::storage) async fn store_producer_snapshot(&self, end: Offset, contents: Bytes) -> io::Result<()> {
+        // Order: after a kill, a start reads only the batches from the last snapshot on.
+        if self.has_unwritten_epoch_below(end) {
+            self.write_leader_epochs().await?;
+        }
+        let path = path_of(self.files.directory(), end, SegmentFileKind::ProducerSnapshot);
+        if self.machine.borrow().settings().tiering.is_some() && self.producer_snapshots.0.borrow().contains(&end) {
+            // A kill must not tear it: it may be the only file that knows the producers of remote records.
+            let replace = || self.files.retry_opening(|| self.sys.replace_file(&path, contents.clone()));
+            return self.files.reserve().write(replace).await;
+        }
+        let file = self.files.reserve().write(|| self.files.open(path.clone(), OpenMode::Create)).await?;
+        self.sys.truncate(&file, 0).await?;
+        self.files.reserve().write(|| self.sys.write_at(&file, FilePosition(0), vec![contents.clone()])).await?;
+        self.note_changed([(end, SegmentFileKind::ProducerSnapshot)]);
+        self.unsynced.add_name();
+        self.producer_snapshots.add(end);
+        self.remove_snapshots(&|| self.producer_snapshots.take_surplus(self.machine.borrow().segments())).await
+    }
+
+    /// Stores the batches that the snapshot of a clean stop omits. The file needs no fsync: without it, a start finds
+    /// them in the log.
+    pub(in crate::storage) async fn store_recent_batches(&self) -> io::Result<()> {
+        let contents = {
+            let machine = self.machine.borrow();
+            if machine.producers().is_empty() {
+                return Ok(());
+            }
+            machine.producers().to_recent_batches(machine.log_end(), machine.epochs())
+        };
+        let file = self.files.open(self.files.directory().join(RECENT_BATCHES_FILE), OpenMode::Create).await?;
+        self.sys.truncate(&file, contents.len() as u64).await?;
+        self.sys.write_at(&file, FilePosition(0), vec![contents]).await
+    }
+
+    /// Removes the snapshots of segments that are deleted or compacted. Such a snapshot may know an open transaction
+    /// whose marker is gone.
+    pub(in crate::storage) async fn remove_snapshots_below(&self, end: Offset) -> io::Result<()> {
+        self.remove_snapshots(&|| self.producer_snapshots.take_below(end)).await
+    }
+
+    async fn remove_snapshots(&self, next: &dyn Fn() -> Option<Offset>) -> io::Result<()> {
+        while let Some(offset) = next() {
+            let path = path_of(self.files.directory(), offset, SegmentFileKind::ProducerSnapshot);
+            remove_all(&self.sys, [path]).await.inspect_err(|_| self.producer_snapshots.add(offset))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,188 @@
+//! Gathers the files of an ended segment for its upload.
+
+use std::io;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use corelane_core::base::{FilePosition, Offset, Timestamp, Uuid};
+use corelane_core::log::ProducerStates;
+use corelane_core::log::index::{OffsetIndex, TimeIndex};
+use corelane_core::log::names::SegmentFileKind;
+use corelane_core::log::recovery::{IndexFiles, ScanDepth, SegmentScan};
+use corelane_core::partition::Segment;
+use corelane_core::record::{BatchHeader, EndMarker};
+use corelane_core::remote::manifest::SegmentIndexes;
+use corelane_core::remote::outcomes::later_commits;
+use corelane_core::remote::segment::{RemoteSegment, SegmentState};
+
+use crate::storage::disk::path_of;
+use crate::storage::local::recovery::segment_scan::scan_batches;
+use crate::storage::log::PartitionLog;
+use crate::sys::{OpenMode, Sys};
+
+/// A segment that is ready for its upload. The file stays readable if the log removes it meanwhile.
+pub(crate) struct SegmentCopy<S: Sys> {
+    pub(crate) segment: RemoteSegment,
+    pub(crate) file: S::File,
+    pub(crate) indexes: SegmentIndexes,
+}
+
+/// A producer snapshot, and the offset that it is of.
+pub(crate) type Snapshot = (Offset, Bytes);
+
+impl<S: Sys> PartitionLog<S> {
+    /// Reads `local`, which ends at `end`. `earlier` is the snapshot of the last upload, which spares a long replay if
+    /// snapshots are missing.
+    ///
+    /// # Errors
+    /// A file cannot be read, as when the log has moved to another disk meanwhile.
+    pub(crate) async fn read_for_copy(
+        self: &Rc<Self>,
+        local: Segment,
+        end: Offset,
+        id: Uuid,
+        earlier: Option<Snapshot>,
+    ) -> io::Result<SegmentCopy<S>> {
+        let (epochs, mut all_epochs) = {
+            let machine = self.machine.borrow();
+            (machine.epochs().within(local.base, end), machine.epochs().clone())
+        };
+        all_epochs.truncate_to(end);
+        let producer_snapshot = self.snapshot_at(end, earlier).await?;
+        // No segment is removed or moved meanwhile, so a missing transaction index means that there is none.
+        let _guard = self.maintenance.lock().await;
+        if !self.has_segment(&local) {
+            return Err(io::Error::new(io::ErrorKind::NotFound, "the segment has changed or is deleted"));
+        }
+        let file = self.open_own(local.base, SegmentFileKind::Log).await?;
+        let offsets = self.read_whole(local.base, SegmentFileKind::OffsetIndex).await?;
+        let times = self.read_whole(local.base, SegmentFileKind::TimeIndex).await?;
+        let transactions = self.read_transaction_index(local.base).await?;
+        let aborted_later = self.aborted(end, end, end).await?;
+        let snapshot = producer_snapshot.clone();
+        let prepare = move || (without_padding(local, &offsets, &times), later_commits(&snapshot, end, &aborted_later));
+        let ((offsets, times), later_commits) = self.sys.spawn_blocking(prepare).await;
+        let later_commits = later_commits.map_err(io::Error::other)?;
+        let has_timestamps = local.largest.timestamp >= Timestamp(0);
+        let segment = RemoteSegment {
+            id,
+            start: local.base,
+            end,
+            max_timestamp: if has_timestamps { local.largest.timestamp } else { self.sys.modified(&file)? },
+            broker: self.node,
+            event_time: self.sys.wall(),
+            epochs,
+            bytes: local.bytes,
+            custom_metadata: None,
+            state: SegmentState::CopyStarted,
+            has_no_aborts: transactions.is_none(),
+        };
+        let leader_epochs = Bytes::from(all_epochs.to_text());
+        let indexes = SegmentIndexes { offsets, times, producer_snapshot, leader_epochs, transactions, later_commits };
+        Ok(SegmentCopy { segment, file, indexes })
+    }
+
+    pub(crate) fn has_segment(&self, segment: &Segment) -> bool {
+        let machine = self.machine.borrow();
+        let segments = machine.segments();
+        segments.binary_search_by_key(&segment.base, |it| it.base).is_ok_and(|index| segments[index] == *segment)
+    }
+
+    pub(in crate::storage) async fn read_transaction_index(&self, base: Offset) -> io::Result<Option<Bytes>> {
+        let Some(bytes) = self.writer.transaction_indexes.bytes_of(base) else { return Ok(None) };
+        let index = self.open_own(base, SegmentFileKind::TransactionIndex).await?;
+        self.sys.read_at(&index, FilePosition(0), usize::try_from(bytes).map_err(io::Error::other)?).await.map(Some)
+    }
+
+    /// Walks over the batches of an ended segment, without verifying their checksums.
+    pub(in crate::storage) async fn walk_batches(
+        &self,
+        segment: &Segment,
+        mut on_batch: &mut dyn FnMut(&BatchHeader, Option<EndMarker>),
+    ) -> io::Result<()> {
+        let file = self.open_own(segment.base, SegmentFileKind::Log).await?;
+        let depth = ScanDepth { from: Offset(i64::MIN), checksums_from: Offset(i64::MAX) };
+        let no_indexes = IndexFiles { offsets: &[], times: &[] };
+        let options = self.machine.borrow().settings().index;
+        let mut scan = SegmentScan::new(segment.base, FilePosition(segment.bytes), depth, options, no_indexes);
+        scan_batches(&self.sys, &file, &mut scan, &mut on_batch).await?;
+        match scan.damage() {
+            Some(damage) => {
+                Err(io::Error::other(format!("the segment at {} is corrupt: {}", segment.base, damage.kind)))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Opens a file that the log does not keep.
+    async fn open_own(&self, base: Offset, kind: SegmentFileKind) -> io::Result<S::File> {
+        self.files.open(path_of(self.files.directory(), base, kind), OpenMode::Read).await
+    }
+
+    async fn read_whole(&self, base: Offset, kind: SegmentFileKind) -> io::Result<Bytes> {
+        let file = self.open_own(base, kind).await?;
+        let bytes = usize::try_from(self.sys.len(&file)?).map_err(io::Error::other)?;
+        self.sys.read_at(&file, FilePosition(0), bytes).await
+    }
+
+    /// The stored snapshot at `offset`, unless it is missing or corrupt.
+    async fn stored_snapshot(&self, offset: Offset) -> io::Result<Option<(Bytes, ProducerStates)>> {
+        let bytes = match self.read_whole(offset, SegmentFileKind::ProducerSnapshot).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            bytes => bytes?,
+        };
+        let parse = move || ProducerStates::from_snapshot(&bytes, offset).ok().map(|producers| (bytes, producers));
+        Ok(self.sys.spawn_blocking(parse).await)
+    }
+
+    /// Writes the snapshot at the start of a segment, if it is missing. Once the earlier segments are gone, no other
+    /// file knows the transactions that began in them.
+    pub(in crate::storage) async fn restore_snapshot(&self, base: Offset) -> io::Result<()> {
+        if self.stored_snapshot(base).await?.is_none() {
+            let contents = self.snapshot_at(base, None).await?;
+            let path = path_of(self.files.directory(), base, SegmentFileKind::ProducerSnapshot);
+            self.files.retry_opening(|| self.sys.replace_file(&path, contents.clone())).await?;
+            self.writer.producer_snapshots.add(base);
+        }
+        Ok(())
+    }
+
+    /// The producers as of `end`, where a segment begins. Older releases kept only three snapshots, and a full disk can
+    /// cost one. The headers of the batches since the last snapshot replace it then.
+    async fn snapshot_at(&self, end: Offset, earlier: Option<Snapshot>) -> io::Result<Bytes> {
+        if let Some((bytes, _)) = self.stored_snapshot(end).await? {
+            return Ok(bytes);
+        }
+        let segments: Vec<Segment> =
+            self.machine.borrow().segments().iter().filter(|it| it.base < end).copied().collect();
+        let mut producers = ProducerStates::new();
+        let mut first = 0;
+        for (index, segment) in segments.iter().enumerate().rev() {
+            let known = match earlier.as_ref().filter(|(offset, _)| *offset == segment.base) {
+                Some((offset, bytes)) => ProducerStates::from_snapshot(bytes, *offset).ok(),
+                None => self.stored_snapshot(segment.base).await?.map(|(_, producers)| producers),
+            };
+            if let Some(known) = known {
+                producers = known;
+                first = index;
+                break;
+            }
+        }
+        producers.set_limit(self.machine.borrow().settings().producers_max);
+        producers.expect_history(end, self.sys.wall());
+        for segment in &segments[first..] {
+            self.walk_batches(segment, &mut |header, marker| {
+                producers.replay(header, marker);
+            })
+            .await?;
+        }
+        Ok(self.sys.spawn_blocking(move || producers.to_snapshot()).await)
+    }
+}
+
+/// A crash of Kafka can leave zeros behind the entries.
+fn without_padding(local: Segment, offsets: &Bytes, times: &Bytes) -> (Bytes, Bytes) {
+    let offset_entries = OffsetIndex::new(local.base, offsets).ascending_prefix(FilePosition(local.bytes));
+    let time_entries = TimeIndex::new(local.base, times).ascending_prefix(Offset(i64::MAX));
+    (offsets.slice(..offset_entries.bytes().len()), times.slice(..time_entries.bytes().len()))
+}

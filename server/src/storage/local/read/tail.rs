@@ -1,0 +1,117 @@
+//! A log's part in the [tail cache](super::tail_cache): which writes enter it, and which reads may use it.
+//!
+//! The cache holds bytes of the active segment by their position. Plans are made without it, so it decides neither
+//! what a reader sees nor when.
+//!
+//! | step | in the tail cache | in the page cache | on the device | told |
+//! | --- | --- | --- | --- | --- |
+//! | a write begins | its bytes, beyond every plan | any part | any part | nobody |
+//! | it has ended, and is synced or replicated if need be | the same, until they are overwritten | all | as the topic promises | readers, the producer |
+//! | it has failed | forgotten | a part, which is truncated | any part | the producer |
+//! | the log is truncated | forgotten before the files change | the good part | the good part | readers plan again |
+//! | the segment ends | forgotten, so no cleaning concerns the cache | all | soon all | nobody |
+//! | the topic is deleted | unreachable, as the log is closed | gone | gone | readers |
+//! | the process ends | gone | as without the cache | the same | |
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use corelane_core::base::{FilePosition, Offset};
+use corelane_core::limits::{SEND_FILE_BYTES_MIN, TAIL_WRITE_BYTES_MAX};
+use corelane_core::record::StampedBatch;
+
+use super::tail_cache::{Cached, TailCache, WriteNumber};
+use crate::storage::log::PartitionLog;
+use crate::sys::Sys;
+
+/// Consecutive writes at the end of a segment.
+#[derive(Clone, Copy)]
+struct Run {
+    segment: Offset,
+    start: FilePosition,
+    end: FilePosition,
+    newest: WriteNumber,
+}
+
+pub(in crate::storage) struct Tail {
+    pub(in crate::storage) cache: Rc<TailCache>,
+    run: Cell<Option<Run>>,
+    /// Bytes that are still cached without another read. After those, the last reader would be served from the file.
+    credit_bytes: Cell<u64>,
+}
+
+impl Tail {
+    pub(in crate::storage) fn new(cache: Rc<TailCache>) -> Self {
+        Self { cache, run: Cell::new(None), credit_bytes: Cell::new(0) }
+    }
+
+    /// Must see every write of the log.
+    pub(in crate::storage) fn note_write(
+        &self,
+        segment: Offset,
+        position: FilePosition,
+        len: usize,
+        batches: &[StampedBatch],
+    ) {
+        let before = self.run.take().filter(|run| (run.segment, run.end) == (segment, position));
+        self.credit_bytes.update(|bytes| bytes.saturating_sub(len as u64));
+        if self.credit_bytes.get() > 0 && len <= TAIL_WRITE_BYTES_MAX {
+            let slices = batches.iter().flat_map(StampedBatch::slices);
+            let newest = self.cache.push(before.map(|run| run.newest), position, len, slices);
+            let start = before.map_or(position, |run| run.start);
+            self.run.set(Some(Run { segment, start, end: position.plus(len as u64), newest }));
+        }
+    }
+
+    /// Must precede any other change of the segment's bytes.
+    pub(in crate::storage) fn forget(&self) {
+        self.run.set(None);
+    }
+}
+
+impl<S: Sys> PartitionLog<S> {
+    /// Notes a reader that is `behind_bytes` from the end, and will come again.
+    pub(crate) fn note_reader(&self, behind_bytes: u64) {
+        if behind_bytes < SEND_FILE_BYTES_MIN {
+            self.tail.credit_bytes.set(SEND_FILE_BYTES_MIN);
+        }
+    }
+
+    /// Where memory may have these bytes of a segment. `file` is its `.log`.
+    pub(in crate::storage) fn cached(
+        &self,
+        segment: Offset,
+        file: &S::File,
+        position: FilePosition,
+        len: u64,
+    ) -> Cached {
+        let covers = |run: &Run| run.segment == segment && run.start <= position && len < SEND_FILE_BYTES_MIN;
+        let Some(run) = self.tail.run.get().filter(covers) else { return Cached::No };
+        let cached = Cached::InRing(self.sys.shard(), run.newest);
+        self.sys.audit_cache(file, position, || self.tail.cache.read(&cached, position, len as usize));
+        cached
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use corelane_core::base::{ShardId, Timestamp};
+    use corelane_core::record::{BatchBuilder, BatchOptions};
+
+    use super::*;
+
+    #[test]
+    fn writes_are_cached_only_while_a_reader_is_near() {
+        let mut builder = BatchBuilder::new(BatchOptions::default());
+        builder.append(Timestamp(1), None, Some(&[7; 1_000]), &[]);
+        let batches = [StampedBatch::unchanged(&builder.build().unwrap())];
+        let (tail, len) = (Tail::new(Rc::new(TailCache::new(ShardId(0)))), batches[0].size_bytes());
+        let is_cached = |number: &usize| {
+            tail.note_write(Offset(0), FilePosition((number * len) as u64), len, &batches);
+            tail.run.get().is_some()
+        };
+        assert_eq!((0..100).filter(is_cached).count(), 0);
+        tail.credit_bytes.set(SEND_FILE_BYTES_MIN);
+        assert_eq!((100..300).filter(is_cached).count(), SEND_FILE_BYTES_MIN as usize / len);
+    }
+}

@@ -1,0 +1,158 @@
+//! Writes admitted batches at the end of a log, and starts their way to the device.
+
+use std::io;
+use std::rc::Rc;
+
+use corelane_core::base::{FilePosition, Monotonic};
+use corelane_core::record::StampedBatch;
+
+use super::direct_io::DirectWriteError;
+use super::journaling::LogWrite;
+use crate::storage::local::LogWriter;
+use crate::sys::{Class, Sys};
+
+/// An append that failed.
+pub(in crate::storage) enum WriteError {
+    /// The named step failed. Earlier records are intact, so the log can be opened again.
+    Recoverable(&'static str, io::Error),
+    /// Any part of the log's last block may have been overwritten.
+    Torn(io::Error),
+}
+
+impl From<DirectWriteError> for WriteError {
+    fn from(error: DirectWriteError) -> Self {
+        match error {
+            DirectWriteError::Before(error) => Self::Recoverable("write", error),
+            DirectWriteError::Within(error) => Self::Torn(error),
+        }
+    }
+}
+
+impl<S: Sys> LogWriter<S> {
+    /// Writes all admitted batches. The caller holds the append queue. `on_written` gets the time at which they count
+    /// as written, and whether that has raised the end that this replica guarantees.
+    pub(in crate::storage) async fn append(
+        self: &Rc<Self>,
+        position: FilePosition,
+        batches: &mut Vec<StampedBatch>,
+        bytes: usize,
+        on_written: impl FnOnce(Monotonic, bool),
+    ) -> Result<(), WriteError> {
+        assert_eq!(position.0, self.machine.borrow().written_bytes(), "a write continues the last one");
+        let uses_journal = self.chooses_journal(bytes);
+        if uses_journal && self.lacks_token() {
+            self.create_token().await;
+        }
+        let is_durable = self.write_at_end(position, batches, !uses_journal && self.uses_direct_io()).await?;
+        // Order: a reader of committed data looks there as soon as it sees that a marker has ended its transaction.
+        self.write_aborted().await.map_err(|error| WriteError::Recoverable("write of aborted transactions", error))?;
+        let written = self.sys.recent();
+        let after = self.machine.borrow().written();
+        let has_moved = self.note_written(is_durable);
+        self.assert_order();
+        on_written(written, has_moved);
+        let is_much_unsynced = self.unsynced.add_bytes(bytes as u64);
+        if uses_journal {
+            self.persist(LogWrite { after, position, batches, bytes }).await;
+        } else if self.machine.borrow().sync_target().is_some() {
+            self.unsynced.note_record(written);
+        } else {
+            self.unsynced.note_on_device(self.unsynced.appended_bytes());
+        }
+        // The batches keep their requests' frames, whose memory is no longer counted once they are answered.
+        batches.clear();
+        if is_much_unsynced {
+            Box::pin(self.sync_with_snapshot()).await;
+        } else if !uses_journal && self.has_reached_flush_messages() {
+            self.request_sync();
+        }
+        if !is_durable {
+            self.start_writeback(position.plus(bytes as u64), written);
+        }
+        if is_much_unsynced || self.index_is_due() {
+            self.flush_index().await.map_err(|error| WriteError::Recoverable("index write", error))?;
+        }
+        Ok(())
+    }
+
+    /// Writes batches at the log's end. True if they are on the device then.
+    async fn write_at_end(
+        self: &Rc<Self>,
+        position: FilePosition,
+        batches: &[StampedBatch],
+        is_direct: bool,
+    ) -> Result<bool, DirectWriteError> {
+        let slices = || batches.iter().flat_map(StampedBatch::to_bytes).collect::<Vec<_>>();
+        if is_direct && !self.takes_reserve {
+            if self.write_direct(position, &slices()).await? {
+                return Ok(true);
+            }
+        } else {
+            self.leave_direct_io(false).await.map_err(DirectWriteError::Before)?;
+        }
+        if self.takes_reserve || self.reserved_space.includes(position) {
+            Box::pin(self.write_reserved(position, batches)).await.map_err(DirectWriteError::Before)?;
+            return Ok(false);
+        }
+        let log = self.files.active_log();
+        let borrowed = batches.iter().flat_map(StampedBatch::slices);
+        if !self.sys.try_write_at(&log, position, borrowed).map_err(DirectWriteError::Before)? {
+            self.sys.write_at(&log, position, slices()).await.map_err(DirectWriteError::Before)?;
+        }
+        Ok(false)
+    }
+
+    /// Notes that all admitted batches were written. True if the end that this replica guarantees has risen.
+    fn note_written(&self, is_durable: bool) -> bool {
+        // A write to the device makes the log durable only if all before it is on the device too.
+        let is_all_durable = is_durable && self.is_all_durable();
+        let mut machine = self.machine.borrow_mut();
+        let mut has_moved = machine.wrote();
+        if is_all_durable && let Some(target) = machine.sync_target() {
+            has_moved |= machine.synced(target);
+        }
+        has_moved
+    }
+
+    fn has_reached_flush_messages(&self) -> bool {
+        let machine = self.machine.borrow();
+        machine.unsynced_records() >= machine.settings().flush_messages
+    }
+
+    /// Truncates the remains of a failed write in the active segment, and returns the segment's length.
+    pub(in crate::storage) async fn truncate_to_written(&self) -> io::Result<u64> {
+        let log = self.files.active_log();
+        let file_bytes = self.sys.len(&log)?;
+        // After a failed truncation, the file may be shorter than the partition's state says.
+        let bytes = file_bytes.min(self.machine.borrow().written_bytes());
+        self.reserved_space.release(bytes);
+        self.sys.truncate(&log, bytes).await?;
+        if bytes < file_bytes {
+            // Order: the device may have whole batches of that write. A loss of power must not bring them back in
+            // place of the batches that get their offsets.
+            self.sys.sync_data(&log).await.inspect_err(|error| self.report_failed_sync(error))?;
+        }
+        Ok(bytes)
+    }
+
+    /// Writes a producer snapshot and requests a sync, so that a recovery has little to read behind them.
+    async fn sync_with_snapshot(self: &Rc<Self>) {
+        let this = Rc::clone(self);
+        let (end, snapshot) = self.take_producer_snapshot().await;
+        self.background_snapshots.update(|count| count + 1);
+        self.sys.spawn_as(Class::Background, "snapshot", async move {
+            if let Err(error) = this.store_producer_snapshot(end, snapshot).await {
+                tracing::warn!(partition = %this.name, %error, "producer snapshot could not be written");
+            }
+            this.background_snapshots.update(|count| count - 1);
+            this.request_sync();
+        });
+    }
+
+    /// The caller holds the append queue, so no other begins.
+    pub(in crate::storage) async fn background_snapshots_ended(&self) {
+        while self.background_snapshots.get() > 0 {
+            self.sys.sleep_until(self.sys.now().plus_ms(1)).await;
+        }
+    }
+}

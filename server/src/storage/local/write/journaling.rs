@@ -1,0 +1,274 @@
+//! A log's part in the journal: which writes become entries, and how long those are valid.
+//!
+//! Two rules make a replay correct:
+//!
+//! 1. A write becomes an entry only if everything before it is synced or an entry, and the names of its segment and of
+//!    its [`Token`] are synced. Any other write is followed by a sync, and the log's next write waits for that.
+//! 2. While the token's file exists, the bytes of its entries never change. So a truncation or a cleaning first syncs
+//!    the log, and then removes that file. The file of a deleted log goes with its folder.
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::path::Path;
+use std::rc::Rc;
+
+use corelane_core::base::{FilePosition, Offset};
+use corelane_core::limits::JOURNAL_LARGE_WRITE_BYTES;
+use corelane_core::log::journal::{Destination, Token};
+use corelane_core::partition::SyncTarget;
+use corelane_core::record::StampedBatch;
+
+use crate::storage::disk::{Journal, JournalFile, is_missing, remove_all};
+use crate::storage::local::LogWriter;
+use crate::storage::log::State;
+use crate::sys::{OpenMode, Sys};
+use crate::task_sync::LocalBoxFuture;
+
+/// A large write adds this to the score of its log, and a small one takes 1 off.
+const LARGE_WRITE_SCORE: u8 = 4;
+/// From this score on, and until it is 0 again, a log uses direct I/O. A change costs much more than one write.
+const DIRECT_IO_SCORE: u8 = 16;
+
+pub(in crate::storage) struct Journaling<S: Sys> {
+    journal: RefCell<Option<Rc<Journal<S>>>>,
+    token: Cell<Option<Token>>,
+    /// All tokens that may have a file.
+    token_files: RefCell<Vec<Token>>,
+    /// The segment that was synced after the token's file was created.
+    segment: Cell<Option<Offset>>,
+    /// The offset after the last entry. That may not be on the device yet.
+    end: Cell<Offset>,
+    /// The next checkpoint syncs this log.
+    pub(in crate::storage) is_listed: Cell<bool>,
+    score: Cell<u8>,
+    prefers_direct_io: Cell<bool>,
+}
+
+impl<S: Sys> Journaling<S> {
+    pub(in crate::storage) fn new(journal: Option<Rc<Journal<S>>>) -> Self {
+        Self {
+            journal: RefCell::new(journal),
+            token: Cell::new(None),
+            token_files: RefCell::default(),
+            segment: Cell::new(None),
+            end: Cell::new(Offset(0)),
+            is_listed: Cell::new(false),
+            score: Cell::new(0),
+            prefers_direct_io: Cell::new(false),
+        }
+    }
+
+    /// The records below this offset wait for no sync of their segment.
+    pub(in crate::storage) fn end(&self) -> Offset {
+        self.end.get()
+    }
+
+    /// Lets the journal free the entries, because the log is synced or deleted.
+    pub(in crate::storage) fn release(&self) {
+        self.end_token();
+        self.end.set(Offset(0));
+    }
+
+    /// False once the log has moved to another data directory. Its entries in that file are obsolete then.
+    pub(in crate::storage) fn writes_to(&self, file: &JournalFile<S>) -> bool {
+        let current = self.journal.borrow().as_ref().and_then(|journal| journal.file.borrow().clone());
+        current.is_some_and(|current| std::ptr::eq(Rc::as_ptr(&current), file))
+    }
+
+    fn end_token(&self) {
+        self.token.set(None);
+        self.segment.set(None);
+    }
+
+    fn note_size(&self, bytes: usize) {
+        let score = match self.score.get() {
+            score if bytes < JOURNAL_LARGE_WRITE_BYTES => score.saturating_sub(1),
+            score => (score + LARGE_WRITE_SCORE).min(DIRECT_IO_SCORE),
+        };
+        self.score.set(score);
+        self.prefers_direct_io.update(|before| score == DIRECT_IO_SCORE || (before && score > 0));
+    }
+}
+
+/// A write to the end of the active segment.
+#[derive(Clone, Copy)]
+pub(in crate::storage) struct LogWrite<'a> {
+    /// Where the log ended before it.
+    pub(in crate::storage) after: Offset,
+    pub(in crate::storage) position: FilePosition,
+    pub(in crate::storage) batches: &'a [StampedBatch],
+    pub(in crate::storage) bytes: usize,
+}
+
+/// An entry that is not on the device yet.
+pub(in crate::storage) struct PendingEntry<S: Sys> {
+    pub(in crate::storage) log: Rc<LogWriter<S>>,
+    token: Token,
+    target: SyncTarget,
+    appended_bytes: u64,
+}
+
+impl<S: Sys> PendingEntry<S> {
+    /// Its frame is on the device.
+    pub(in crate::storage) fn complete(self) {
+        let Self { log, token, target, appended_bytes } = self;
+        // After a truncation, other records may have these offsets.
+        if log.journaling.token.get() != Some(token) || log.state.get() == State::Fenced {
+            return;
+        }
+        log.unsynced.note_on_device(appended_bytes);
+        log.machine.borrow_mut().journaled(target);
+        log.report_persisted(true);
+    }
+
+    /// Its frame was not written, so the log syncs itself.
+    pub(in crate::storage) fn abandon(self) {
+        let log = self.log;
+        log.journaling.end.update(|end| end.min(log.machine.borrow().persisted()));
+        if log.state.get() != State::Closed {
+            log.request_sync();
+        }
+    }
+}
+
+impl<S: Sys> LogWriter<S> {
+    /// Whether the next write goes into the page cache, and then to [`persist`](Self::persist).
+    pub(in crate::storage) fn chooses_journal(&self, bytes: usize) -> bool {
+        if self.journaling.journal.borrow().is_none() || !self.machine.borrow().settings().is_strict() {
+            return false;
+        }
+        self.journaling.note_size(bytes);
+        !self.journaling.prefers_direct_io.get()
+    }
+
+    pub(in crate::storage) fn lacks_token(&self) -> bool {
+        self.journaling.token.get().is_none()
+    }
+
+    /// Must precede a write, so that the sync of that write covers the file's name. Needs an open journal.
+    #[inline(never)]
+    pub(in crate::storage) fn create_token(self: &Rc<Self>) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            let Some(journal) = self.journaling.journal.borrow().clone().filter(|journal| journal.is_open()) else {
+                return;
+            };
+            journal.holders.begin_creation(self);
+            let token = Token::new(self.sys.shard(), self.sys.random());
+            // Without a token the log syncs itself, and that reports a fault of the disk.
+            if self.sys.open(self.files.directory().join(token.file().name()), OpenMode::Create).await.is_ok() {
+                self.unsynced.add_name();
+                self.journaling.token_files.borrow_mut().push(token);
+                self.journaling.token.set(Some(token));
+            }
+            journal.holders.end_creation();
+        })
+    }
+
+    /// Makes the last write an entry, or syncs it. The caller holds the append queue.
+    pub(in crate::storage) async fn persist(self: &Rc<Self>, write: LogWrite<'_>) {
+        while let Some((file, token, target)) = self.journal_for(write) {
+            let to = Destination { folder: &self.name, token, segment: target.segment(), position: write.position };
+            let entry =
+                PendingEntry { log: Rc::clone(self), token, target, appended_bytes: self.unsynced.appended_bytes() };
+            if file.add(to, write.batches, entry) {
+                return self.journaling.end.set(self.machine.borrow().written());
+            }
+            if !file.next_frame().await {
+                break;
+            }
+        }
+        self.sync_instead(write.bytes).await;
+    }
+
+    /// Applies the first rule.
+    fn journal_for(&self, write: LogWrite<'_>) -> Option<(Rc<JournalFile<S>>, Token, SyncTarget)> {
+        let (journaling, machine) = (&self.journaling, self.machine.borrow());
+        let target = machine.sync_target()?;
+        let is_eligible = write.bytes < JOURNAL_LARGE_WRITE_BYTES
+            && self.state.get() == State::Serving
+            && journaling.segment.get() == Some(target.segment())
+            && write.after <= journaling.end.get().max(machine.durable());
+        let file = journaling.journal.borrow().as_ref().filter(|_| is_eligible)?.file.borrow().clone()?;
+        Some((file, journaling.token.get()?, target))
+    }
+
+    #[inline(never)]
+    fn sync_instead(self: &Rc<Self>, bytes: usize) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
+            let journaling = &self.journaling;
+            journaling.journal.borrow().iter().filter(|_| bytes < JOURNAL_LARGE_WRITE_BYTES).for_each(Journal::prepare);
+            let (end, segment) = (self.machine.borrow().written(), self.machine.borrow().active().base);
+            if self.machine.borrow().durable() < end {
+                self.unsynced.note_record(self.sys.recent());
+            }
+            // A cleaning may end the token meanwhile. Only the holder of the queue creates another.
+            if self.sync_below(end).await && !self.lacks_token() {
+                journaling.segment.set(Some(segment));
+            }
+        })
+    }
+
+    /// Ends a token whose file another program has removed. Otherwise no later entry could be replayed.
+    pub(in crate::storage) async fn check_token(&self) {
+        let Some(token) = self.journaling.token.get() else { return };
+        let path = self.files.directory().join(token.file().name());
+        if is_missing(&self.sys, path.clone()).await && self.journaling.token.get() == Some(token) {
+            tracing::warn!(path = %path.display(),
+                "another program has removed this file; leave such files alone, because the journal needs them");
+            self.journaling.end_token();
+        }
+    }
+
+    /// Syncs the records of all entries so far. False if the journal must keep them.
+    pub(in crate::storage) async fn sync_entries(self: &Rc<Self>) -> bool {
+        self.sync_below(self.journaling.end.get()).await || self.machine.borrow().durable() >= self.journaling.end.get()
+    }
+
+    /// Applies the second rule while appends go on: for a cleaning, and before the journal is removed.
+    ///
+    /// # Errors
+    /// Entries may still be replayed.
+    pub(in crate::storage) async fn revoke_entries(self: &Rc<Self>) -> io::Result<()> {
+        let tokens = self.journaling.token_files.borrow().clone();
+        self.journaling.end_token();
+        if !self.sync_entries().await {
+            return Err(self.cannot_sync());
+        }
+        self.remove_tokens(&tokens).await
+    }
+
+    /// The same, for a caller that also holds the append queue, and beside which no sync runs.
+    pub(in crate::storage) async fn revoke_entries_exclusively(self: &Rc<Self>) -> io::Result<()> {
+        let tokens = self.journaling.token_files.borrow().clone();
+        let target = self.machine.borrow().sync_target();
+        if let Some(target) = target.filter(|_| !tokens.is_empty()) {
+            self.sync_to(target).await.inspect_err(|error| self.report_failed_sync(error))?;
+        }
+        self.journaling.release();
+        self.remove_tokens(&tokens).await
+    }
+
+    /// Goes on with the journal of another data directory. All entries must have been revoked.
+    pub(in crate::storage) fn change_journal(&self, journal: Option<Rc<Journal<S>>>) {
+        if let Some(before) = self.journaling.journal.replace(journal) {
+            before.holders.forget(&self.name);
+        }
+        // Otherwise the new journal would free the log's entries without a sync of their segment.
+        self.journaling.is_listed.set(false);
+    }
+
+    async fn remove_tokens(&self, tokens: &[Token]) -> io::Result<()> {
+        self.files.retry_opening(|| remove_tokens(&self.sys, self.files.directory(), tokens)).await?;
+        self.journaling.token_files.borrow_mut().retain(|token| !tokens.contains(token));
+        Ok(())
+    }
+}
+
+/// Removes the files of tokens from a partition's folder, and syncs that.
+pub(in crate::storage) async fn remove_tokens<S: Sys>(sys: &S, folder: &Path, tokens: &[Token]) -> io::Result<()> {
+    if tokens.is_empty() {
+        return Ok(());
+    }
+    remove_all(sys, tokens.iter().map(|token| folder.join(token.file().name()))).await?;
+    sys.sync_directory(folder.to_owned()).await
+}

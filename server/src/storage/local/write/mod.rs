@@ -1,0 +1,10 @@
+//! Takes the records of a log to the device.
+
+pub(super) mod append;
+pub(super) mod direct_io;
+pub(super) mod journaling;
+pub(super) mod reserved_space;
+pub(super) mod segment_end;
+pub(super) mod sync;
+pub(super) mod unsynced;
+pub(super) mod writeback;

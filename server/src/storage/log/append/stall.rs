@@ -1,0 +1,78 @@
+//! Notices work that waits for a disk that hangs. A slow sync that nobody waits for does not count.
+//!
+//! Intervals are counted instead of the time, so that a pause of the whole process is only one of them.
+
+use std::cell::Cell;
+use std::pin::Pin;
+
+use corelane_core::base::Offset;
+use corelane_core::limits::HOUSEKEEPING_INTERVAL_MS;
+
+use crate::storage::log::{PartitionLog, State};
+use crate::sys::Sys;
+use crate::task_sync::{Either, first_of};
+
+/// Awaits work on a disk. Returns `None` once `progress` has had the same value for `ms`.
+pub(crate) async fn unless_stalled<S: Sys, F: Future, P: PartialEq>(
+    sys: &S,
+    ms: u64,
+    mut work: Pin<&mut F>,
+    progress: impl Fn() -> P,
+) -> Option<F::Output> {
+    let mut waited_ms = 0;
+    while waited_ms < ms {
+        let before = progress();
+        let interval = sys.sleep_until(sys.now().plus_ms(HOUSEKEEPING_INTERVAL_MS));
+        if let Either::First(outcome) = first_of(work.as_mut(), interval).await {
+            return Some(outcome);
+        }
+        waited_ms = if progress() == before { waited_ms + HOUSEKEEPING_INTERVAL_MS } else { 0 };
+    }
+    None
+}
+
+#[derive(Default)]
+pub(in crate::storage) struct Stall {
+    /// The offset at which appends have waited since the last sample, and for how many milliseconds.
+    waited: Cell<Option<(Offset, u64)>>,
+    /// A paused log tries its disk. Unlike the recovery that follows, this takes only a few system calls.
+    pub(in crate::storage) is_probing: Cell<bool>,
+    /// The queue waits for a computation.
+    is_computing: Cell<bool>,
+}
+
+impl<S: Sys> PartitionLog<S> {
+    /// Returns the time for which appends have made no progress. The housekeeping calls this once in each visit.
+    pub(crate) fn sample_stall_ms(&self) -> u64 {
+        let machine = self.machine.borrow();
+        let stored = machine.acknowledged();
+        // A truncation holds the queue too, and may read a whole segment.
+        let is_excused = self.is_being_truncated() || self.stall.is_computing.get();
+        let is_waiting = match self.state.get() {
+            State::Serving => stored < machine.log_end() || (self.queue.is_running() && !is_excused),
+            State::Paused => self.stall.is_probing.get(),
+            State::Fenced | State::Closed => false,
+        };
+        let before = self.stall.waited.take();
+        if !is_waiting {
+            return 0;
+        }
+        let waited_ms =
+            before.filter(|(offset, _)| *offset == stored).map_or(0, |(_, ms)| ms + HOUSEKEEPING_INTERVAL_MS);
+        self.stall.waited.set(Some((stored, waited_ms)));
+        waited_ms
+    }
+
+    /// Awaits the validation of a batch. It may take seconds, and batches that are all refused keep the queue busy
+    /// without moving an offset. Neither says anything about the disk.
+    pub(in crate::storage) async fn excuse_wait<T>(&self, validation: impl Future<Output = T>) -> T {
+        self.stall.is_computing.set(true);
+        let result = validation.await;
+        self.stall.is_computing.set(false);
+        let machine = self.machine.borrow();
+        if machine.acknowledged() >= machine.log_end() {
+            self.stall.waited.set(None);
+        }
+        result
+    }
+}

@@ -1,0 +1,36 @@
+//! Lets a node validate one batch at a time whose zstd window is wide. A few KiB of it can fill 128 MiB, which every
+//! helper thread would otherwise hold at once.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use corelane_core::limits::WIDE_WINDOW_CHECK_MS;
+
+use crate::sys::Sys;
+
+/// The line of all shards.
+#[derive(Debug, Default)]
+pub(crate) struct WideWindows {
+    begun: AtomicU64,
+    ended: AtomicU64,
+}
+
+/// A place in the line, which is given up on drop.
+pub(in crate::storage) struct Turn<'a>(&'a WideWindows);
+
+impl WideWindows {
+    /// Waits for those that have come earlier.
+    pub(in crate::storage) async fn turn<S: Sys>(&self, sys: &S) -> Turn<'_> {
+        let place = self.begun.fetch_add(1, Ordering::Relaxed);
+        let turn = Turn(self);
+        while place > self.ended.load(Ordering::Relaxed) {
+            sys.sleep_until(sys.now().plus_ms(WIDE_WINDOW_CHECK_MS)).await;
+        }
+        turn
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.0.ended.fetch_add(1, Ordering::Relaxed);
+    }
+}

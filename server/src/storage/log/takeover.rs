@@ -1,0 +1,80 @@
+//! The duties of a new leader of a tiered log, before it takes records.
+//!
+//! A leader with an empty log may have lost it, as a sole replica does with its disk. It would use the offsets of the
+//! remote records again. So it serves nobody until it has looked for a remote history, and has
+//! [installed](super::install) it.
+//!
+//! Nothing of this is stored. After a crash, the next leader finds the same empty log.
+//!
+//! Any new leader may also have [lost markers](super::lost_markers).
+
+use std::cell::Cell;
+
+use corelane_core::base::LeaderEpoch;
+use corelane_core::partition::{Leadership, Partition};
+use corelane_core::protocol::ErrorCode;
+use corelane_core::record::AppendError;
+
+use super::PartitionLog;
+use crate::storage::jobs::LostMarkers;
+use crate::sys::Sys;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum History {
+    /// The log has it, or does not lead.
+    Known,
+    Missing,
+    /// A task looks for it.
+    Sought,
+}
+
+pub(in crate::storage) struct Takeover {
+    history: Cell<History>,
+    pub(in crate::storage) lost_markers: LostMarkers,
+}
+
+impl Takeover {
+    pub(in crate::storage) fn new(log: &Partition) -> Self {
+        let this = Self { history: Cell::new(History::Known), lost_markers: LostMarkers::default() };
+        this.note_leadership(log);
+        this
+    }
+
+    /// Must follow each change of the leadership before a reader can see it.
+    pub(in crate::storage) fn note_leadership(&self, log: &Partition) {
+        let leads = matches!(log.leadership(), Leadership::Ours(_));
+        let is_missing = leads && log.settings().tiering.is_some() && log.log_start() == log.log_end();
+        self.history.set(if is_missing { History::Missing } else { History::Known });
+        if !leads || is_missing {
+            self.lost_markers.reset();
+        }
+    }
+}
+
+impl<S: Sys> PartitionLog<S> {
+    /// Whether this leader's log is empty, and may have remote records that it does not know yet. It then takes no
+    /// records and serves no reads, and nothing may be uploaded or deleted for it.
+    pub(crate) fn awaits_remote_history(&self) -> bool {
+        self.takeover.history.get() != History::Known
+    }
+
+    /// The epoch in which the caller must look for the remote history, unless another task does.
+    pub(crate) fn begin_seeking_history(&self) -> Option<LeaderEpoch> {
+        (self.takeover.history.get() == History::Missing).then(|| {
+            self.takeover.history.set(History::Sought);
+            self.machine.borrow().leader_epoch()
+        })
+    }
+
+    /// Lets the log serve. The caller must [examine its transactions](Self::begin_doubting) before it waits.
+    pub(crate) fn end_seeking_history(&self) {
+        self.takeover.history.set(History::Known);
+        self.led_since.set((self.sys.now(), self.machine.borrow().log_end()));
+        self.schedule_housekeeping();
+    }
+
+    pub(in crate::storage) fn history_awaited(&self) -> AppendError {
+        let message = format!("the leader of {} is empty, and looks for records in the remote store", self.name);
+        AppendError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, message)
+    }
+}
