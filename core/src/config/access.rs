@@ -54,7 +54,7 @@ impl Access {
         let wrong = |name: &str, message: String| {
             let location =
                 find(name).or(find(PROTOCOL)).map_or(SettingSource::BuiltIn, |setting| setting.location.clone());
-            ConfigError::new(location, format!("{name}: {message}"))
+            ConfigError::of_setting(location, name, &message)
         };
         let protocol = SecurityProtocol::parse(value(PROTOCOL).unwrap_or("PLAINTEXT"))
             .ok_or_else(|| wrong(PROTOCOL, "it is PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL".to_owned()))?;

@@ -23,7 +23,7 @@ impl Reader {
                 for name in [SUPER_USERS, WITHOUT_ACL] {
                     if self.set.contains_key(name) {
                         let why = format!("everybody may do everything without {CLASS}={STANDARD}");
-                        self.notice(name, format!("{name} has no effect: {why}"));
+                        self.note_no_effect(name, &why);
                     }
                 }
                 return None;

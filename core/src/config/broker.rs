@@ -38,13 +38,21 @@ pub const CORE_DIRECT_NODE_ID_MAX: NodeId = NodeId(90_000);
 #[error("{location}: {message}")]
 pub struct ConfigError {
     pub location: SettingSource,
+    /// The name of the setting at fault, if the error is about one.
+    pub setting: Option<String>,
     /// The problem and its remedy.
     pub message: String,
 }
 
 impl ConfigError {
-    pub(super) fn new(location: SettingSource, message: String) -> Self {
-        Self { location, message }
+    #[must_use]
+    pub fn new(location: SettingSource, message: String) -> Self {
+        Self { location, setting: None, message }
+    }
+
+    #[must_use]
+    pub fn of_setting(location: SettingSource, name: &str, problem: &str) -> Self {
+        Self { location, setting: Some(name.to_owned()), message: format!("{name}: {problem}") }
     }
 }
 
@@ -52,7 +60,35 @@ impl ConfigError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
     pub location: SettingSource,
+    pub kind: NoticeKind,
     pub message: String,
+}
+
+/// The meaning of a notice, for code that acts on it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NoticeKind {
+    /// The node ignores the setting with this name.
+    NoEffect(String),
+    /// The node ignores the setting with this name, because tiered storage is off.
+    TieringIsOff(String),
+    /// The notice is only shown.
+    Other,
+}
+
+impl Notice {
+    /// A notice that is only shown.
+    #[must_use]
+    pub fn new(location: SettingSource, message: String) -> Self {
+        Self { location, kind: NoticeKind::Other, message }
+    }
+
+    fn no_effect(location: SettingSource, kind: fn(String) -> NoticeKind, name: &str, reason: &str) -> Self {
+        Self { location, kind: kind(name.to_owned()), message: format!("{name} has no effect: {reason}") }
+    }
+
+    pub(super) fn says_no_effect(&self, name: &str) -> bool {
+        matches!(&self.kind, NoticeKind::NoEffect(own) | NoticeKind::TieringIsOff(own) if own == name)
+    }
 }
 
 impl fmt::Display for Notice {
@@ -247,7 +283,6 @@ impl BrokerConfig {
             config = without_placeholders;
             reader.errors = second.errors;
         }
-        reader.conceal_resolved();
         if reader.errors.is_empty() { Ok((config, reader.notices)) } else { Err(reader.errors) }
     }
 
@@ -374,7 +409,9 @@ impl Reader {
     fn take(&mut self, setting: &Setting) {
         let Setting { name, value, location, .. } = setting;
         self.note_resolution(setting);
-        let mut fail = |message| self.errors.push(ConfigError::new(location.clone(), message));
+        let mut fail = |message| {
+            self.errors.push(ConfigError { location: location.clone(), setting: Some(name.clone()), message });
+        };
         let mut value = value.clone();
         let notice = match security::definition_of(name) {
             None if name.starts_with(LISTENER_PREFIX) => None,
@@ -410,14 +447,13 @@ impl Reader {
             }
         };
         if let Some(reason) = notice.filter(|_| !self.set.contains_key(name) && !authorizer::reads(name)) {
-            self.notices
-                .push(Notice { location: location.clone(), message: format!("{name} has no effect: {reason}") });
+            self.notices.push(Notice::no_effect(location.clone(), NoticeKind::NoEffect, name, &reason));
         }
         if let Some((_, earlier)) = self.set.insert(name.clone(), (value, location.clone()))
             && matches!((&earlier, location), (SettingSource::File { .. }, SettingSource::File { .. }))
         {
             let message = format!("{name} is set again; the value given at {earlier} is dropped");
-            self.notices.push(Notice { location: location.clone(), message });
+            self.notices.push(Notice::new(location.clone(), message));
         }
     }
 
@@ -440,14 +476,28 @@ impl Reader {
         self.text(name) == "true"
     }
 
-    pub(super) fn fail(&mut self, name: &str, message: String) {
-        let location = self.set.get(name).map_or(SettingSource::BuiltIn, |(_, location)| location.clone());
-        self.errors.push(ConfigError::new(location, format!("{name}: {message}")));
+    fn location(&self, name: &str) -> SettingSource {
+        self.set.get(name).map_or(SettingSource::BuiltIn, |(_, location)| location.clone())
+    }
+
+    /// An error hides any provided text, since a secret in the wrong setting may be its cause.
+    pub(super) fn fail(&mut self, name: &str, problem: String) {
+        let problem = self.conceal(name, problem);
+        self.errors.push(ConfigError::of_setting(self.location(name), name, &problem));
     }
 
     pub(super) fn notice(&mut self, name: &str, message: String) {
-        let location = self.set.get(name).map_or(SettingSource::BuiltIn, |(_, location)| location.clone());
-        self.notices.push(Notice { location, message });
+        let message = self.conceal_secret(name, message);
+        self.notices.push(Notice::new(self.location(name), message));
+    }
+
+    pub(super) fn note_no_effect(&mut self, name: &str, reason: &str) {
+        self.note_ignored(NoticeKind::NoEffect, name, reason);
+    }
+
+    pub(super) fn note_ignored(&mut self, kind: fn(String) -> NoticeKind, name: &str, reason: &str) {
+        let reason = self.conceal_secret(name, reason.to_owned());
+        self.notices.push(Notice::no_effect(self.location(name), kind, name, &reason));
     }
 
     /// Checks the rules that involve several settings, and derives the values.

@@ -100,7 +100,7 @@ impl Environment {
                 Meaning::Nothing => {}
                 Meaning::Idle(reason) => {
                     let message = format!("it has no effect: {reason}");
-                    read.notices.push(Notice { location: location(name), message });
+                    read.notices.push(Notice::new(location(name), message));
                 }
                 Meaning::Refused(message) => errors.push(ConfigError::new(location(name), message)),
                 Meaning::Setting(setting) => match parse(name, &setting, value) {

@@ -61,7 +61,7 @@ impl Reader {
         let is_used = self.set.keys().any(|name| name.ends_with(".gssapi.sasl.jaas.config"));
         for key in [RULES, SERVICE] {
             if !is_used && self.set.contains_key(key) {
-                self.notice(key, format!("{key} has no effect: no listener has a login for GSSAPI"));
+                self.note_no_effect(key, "no listener has a login for GSSAPI");
             }
         }
     }

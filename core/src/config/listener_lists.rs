@@ -127,7 +127,8 @@ impl Reader {
             && let Some((name, _)) = self.set.get(NAME)
             && listeners.iter().all(|listener| listener.name != name.to_ascii_uppercase())
         {
-            self.notice(NAME, format!("{NAME} has no effect: {name} is not among `listeners`, and {SINGLE_NODE}"));
+            let reason = format!("{name} is not among `listeners`, and {SINGLE_NODE}");
+            self.note_no_effect(NAME, &reason);
         }
     }
 

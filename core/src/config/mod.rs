@@ -48,7 +48,7 @@ mod unresolved;
 mod web;
 
 pub use access::Access;
-pub use broker::{AppendEngine, BrokerConfig, CORE_DIRECT_NODE_ID_MAX, ConfigError, IoEngine, Notice};
+pub use broker::{AppendEngine, BrokerConfig, CORE_DIRECT_NODE_ID_MAX, ConfigError, IoEngine, Notice, NoticeKind};
 pub use broker_table::BROKER;
 pub use cluster::{ClusterConfig, ReplicaFetchConfig};
 pub use connections::InvalidHostLimit;
@@ -81,7 +81,7 @@ pub use oauth::{KeyLocation, KeySource, OauthConfig, TrustStore};
 pub use offset_reset::OffsetReset;
 pub use properties::{Setting, SettingSource, parse_override, parse_properties};
 pub use providers::{ConfigProviders, ProviderInput};
-pub use remote::{MetadataTopicConfig, RemoteConfig, TIERING_IS_OFF};
+pub use remote::{MetadataTopicConfig, RemoteConfig};
 pub use remote_store::{AccessKeys, CredentialSource, S3Config, StoreBackend, StoreConfig};
 pub use remote_topic::{InvalidTiering, can_be_tiered, validate_tiering};
 pub use resolution::{PUBLIC_TEXTS, Resolution};

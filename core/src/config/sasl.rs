@@ -164,7 +164,7 @@ impl Reader {
     pub(super) fn note_idle_logins(&mut self, has_sasl: bool, has_oauth: bool) {
         let of_tokens = OF_OAUTHBEARER.iter().filter(|name| !has_oauth && self.set.contains_key(**name));
         for key in of_tokens.copied().collect::<Vec<_>>() {
-            self.notice(key, format!("{key} has no effect: no listener in `listeners` has OAUTHBEARER"));
+            self.note_no_effect(key, "no listener in `listeners` has OAUTHBEARER");
         }
         for key in OF_SASL.iter().filter(|name| self.set.contains_key(**name)).copied().collect::<Vec<_>>() {
             let reason = if !has_sasl {
@@ -175,7 +175,7 @@ impl Reader {
             } else {
                 continue;
             };
-            self.notice(key, format!("{key} has no effect: {reason}"));
+            self.note_no_effect(key, reason);
         }
     }
 }

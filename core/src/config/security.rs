@@ -168,7 +168,7 @@ impl ListenerSecurity {
         let given = self.settings.get(name);
         let (key, location) =
             given.map_or((name, SettingSource::BuiltIn), |given| (given.key.as_str(), given.location.clone()));
-        ConfigError::new(location, format!("{key}: {}", self.conceal(name, message)))
+        ConfigError::of_setting(location, key, &self.conceal(name, message))
     }
 
     /// Whether a config provider has supplied a secret for this setting.
@@ -309,7 +309,7 @@ impl Reader {
         let prefixed = self.set.iter().filter(|(key, _)| key.starts_with(LISTENER_PREFIX));
         let idle = prefixed.filter_map(|(key, _)| Some((key.clone(), self.why_idle(key, &prefixes)?)));
         for (key, reason) in idle.collect::<Vec<_>>() {
-            self.notice(&key, format!("{key} has no effect: {reason}"));
+            self.note_no_effect(&key, &reason);
         }
     }
 

@@ -93,7 +93,7 @@ impl Reader {
         };
         let changed = self.set.iter().filter(|(key, (value, _))| !has_tls && acts(key, value));
         for key in changed.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
-            self.notice(&key, format!("{key} has no effect: no listener in `listeners` has TLS"));
+            self.note_no_effect(&key, "no listener in `listeners` has TLS");
         }
     }
 }

@@ -3,7 +3,7 @@
 //! Kafka leaves a placeholder that it cannot resolve in the value, where its text may become a password.
 
 use super::broker::{ConfigError, Reader};
-use super::properties::{Setting, SettingSource};
+use super::properties::Setting;
 use super::resolution::may_be_secret;
 
 impl Reader {
@@ -24,30 +24,26 @@ impl Reader {
     pub(super) fn without_unresolved(&self, settings: &[Setting]) -> Result<Vec<Setting>, Vec<ConfigError>> {
         let mut errors = Vec::new();
         for (name, (why, location)) in &self.unresolved {
-            let idle = format!("{name} has no effect: ");
             // `host.name` has no effect, and still must not be ignored.
-            let is_refused = self.errors.iter().any(|error| error.message.starts_with(&format!("{name}: ")));
-            if is_refused || !self.notices.iter().any(|notice| notice.message.starts_with(&idle)) {
-                errors.push(ConfigError::new(location.clone(), format!("{name}: {why}")));
+            let is_refused = self.errors.iter().any(|error| error.setting.as_ref() == Some(name));
+            if is_refused || !self.notices.iter().any(|notice| notice.says_no_effect(name)) {
+                errors.push(ConfigError::of_setting(location.clone(), name, why));
             }
         }
         let others = settings.iter().filter(|setting| !self.unresolved.contains_key(&setting.name));
         if errors.is_empty() { Ok(others.cloned().collect()) } else { Err(errors) }
     }
 
-    /// An error hides any provided text, since a secret in the wrong setting may be its cause.
-    pub(super) fn conceal_resolved(&mut self) {
-        for (name, resolution) in &self.resolutions {
-            let conceal = |location: &SettingSource, message: &mut String| {
-                let is_here = self.set.get(name).is_some_and(|(_, own)| own == location);
-                if let Some(rest) = message.strip_prefix(name.as_str()).filter(|_| is_here) {
-                    *message = format!("{name}{}", resolution.conceal(name, rest));
-                }
-            };
-            self.errors.iter_mut().for_each(|error| conceal(&error.location, &mut error.message));
-            if may_be_secret(name) {
-                self.notices.iter_mut().for_each(|notice| conceal(&notice.location, &mut notice.message));
-            }
+    /// Puts the placeholders of the setting `name` back into a text that may quote its value.
+    pub(super) fn conceal(&self, name: &str, text: String) -> String {
+        match self.resolutions.get(name) {
+            Some(resolution) => resolution.conceal(name, &text),
+            None => text,
         }
+    }
+
+    /// As [`Self::conceal`], but leaves a value that is no secret.
+    pub(super) fn conceal_secret(&self, name: &str, text: String) -> String {
+        if may_be_secret(name) { self.conceal(name, text) } else { text }
     }
 }

@@ -104,7 +104,7 @@ impl Reader {
     fn note_idle(&mut self, prefix: &str, reason: &str) {
         let idle = self.set.keys().filter(|name| name.starts_with(prefix) && !name.ends_with(".address"));
         for name in idle.cloned().collect::<Vec<_>>() {
-            self.notice(&name, format!("{name} has no effect: {reason}"));
+            self.note_no_effect(&name, reason);
         }
     }
 

@@ -113,7 +113,7 @@ pub fn configure_with(
             Ok((config, [hints, notices].concat()))
         }
         Err(errors) => {
-            let hints = hints.into_iter().map(|Notice { location, message }| ConfigError { location, message });
+            let hints = hints.into_iter().map(|hint| ConfigError::new(hint.location, hint.message));
             Err(refused(&hints.chain(errors).collect::<Vec<_>>()))
         }
     }

@@ -118,11 +118,13 @@ impl<'a> Source<'a> {
     }
 
     fn read(&self) -> Result<JaasFile, Notice> {
-        let text = read_small_text(Path::new(self.path)).map_err(|failure| Notice {
-            location: self.variable.clone(),
-            message: format!("{failure}; correct the path of the JAAS file, or its permissions"),
+        let text = read_small_text(Path::new(self.path)).map_err(|failure| {
+            Notice::new(
+                self.variable.clone(),
+                format!("{failure}; correct the path of the JAAS file, or its permissions"),
+            )
         })?;
-        JaasFile::parse(&text).map_err(|error| Notice { location: self.line(error.line), message: error.to_string() })
+        JaasFile::parse(&text).map_err(|error| Notice::new(self.line(error.line), error.to_string()))
     }
 
     /// The setting `name` for `module`, from the first of `sections` that the file has.
@@ -136,9 +138,11 @@ impl<'a> Source<'a> {
         let Some(section) = sections.iter().find_map(|name| file.section(name)) else { return Ok(None) };
         let (mut entry, location) = (merge(&section.entries, module), self.line(section.line));
         for value in entry.options.values_mut() {
-            *value = self.java.expand(value).ok_or_else(|| Notice {
-                location: location.clone(),
-                message: "a value in this section has a ${name} that is not set; add -Dname=value to KAFKA_OPTS".into(),
+            *value = self.java.expand(value).ok_or_else(|| {
+                Notice::new(
+                    location.clone(),
+                    "a value in this section has a ${name} that is not set; add -Dname=value to KAFKA_OPTS".into(),
+                )
             })?;
         }
         Ok(Some(Setting { name, value: entry.to_text(), location, resolution: None }))
@@ -153,7 +157,7 @@ impl<'a> Source<'a> {
     }
 
     fn notice(&self, problem: &str) -> Notice {
-        Notice { location: self.variable.clone(), message: format!("the JAAS file {} {problem}", self.path) }
+        Notice::new(self.variable.clone(), format!("the JAAS file {} {problem}", self.path))
     }
 }
 

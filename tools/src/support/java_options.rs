@@ -109,7 +109,7 @@ impl JavaOptions {
         let (path, location) = self.properties.get(KERBEROS_FILE)?;
         let used = self.kerberos_file.as_deref()?;
         let message = format!("-D{KERBEROS_FILE} has no effect, and Kerberos reads {used}; set KRB5_CONFIG={path}");
-        (path != used).then(|| Notice { location: location.clone(), message })
+        (path != used).then(|| Notice::new(location.clone(), message))
     }
 
     /// Refuses an option that gives Java another default realm. The rule `DEFAULT` admits the users of that realm.
@@ -120,13 +120,13 @@ impl JavaOptions {
             "-D{KERBEROS_REALM} names {realm}, but Kerberos takes its default realm {other} from krb5.conf, so other \
              principals would get the users' names; set default_realm = {realm} there, or remove the option"
         );
-        Err(ConfigError { location: location.clone(), message })
+        Err(ConfigError::new(location.clone(), message))
     }
 
     /// A notice if `KAFKA_OPTS` has options for the Java VM itself.
     pub fn notice(&self) -> Option<Notice> {
         let effect = if self.has_used { "only its options for logins have an effect" } else { "it has no effect" };
         let message = format!("{effect}: there is no Java VM here");
-        self.has_unused.then(|| Notice { location: SettingSource::Environment(KAFKA_OPTS.into()), message })
+        self.has_unused.then(|| Notice::new(SettingSource::Environment(KAFKA_OPTS.into()), message))
     }
 }

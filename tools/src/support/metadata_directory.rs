@@ -41,9 +41,11 @@ pub(super) fn locate(config: &mut BrokerConfig, settings: &[Setting]) -> Result<
         )));
     }
     let setting = settings.iter().rfind(|setting| setting.name == NAME).filter(|_| is_in_old_place);
-    Ok(setting.map(|setting| Notice {
-        location: setting.location.clone(),
-        message: format!("{NAME} has no effect: this node's metadata log is in {first}, and stays there"),
+    Ok(setting.map(|setting| {
+        Notice::new(
+            setting.location.clone(),
+            format!("{NAME} has no effect: this node's metadata log is in {first}, and stays there"),
+        )
     }))
 }
 

@@ -25,6 +25,7 @@ pub fn is_new(notice: &str, known: &[String]) -> bool {
     known.iter().all(|old| without_line_number(old) != without_line_number(notice))
 }
 
+/// A node's report has its notices only as text. This compares two of them, and depends on no wording.
 fn without_line_number(notice: &str) -> (&str, &str) {
     let (location, message) = notice.split_once(": ").unwrap_or(("", notice));
     (location.trim_end_matches(|it: char| it.is_ascii_digit()), message)

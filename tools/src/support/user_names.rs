@@ -29,7 +29,7 @@ pub(super) fn misread(file: &str, bytes: &[u8], settings: &[Setting]) -> Vec<Con
                 ours.name,
                 escaped.concat()
             );
-            errors.push(ConfigError { location: ours.location.clone(), message });
+            errors.push(ConfigError::new(ours.location.clone(), message));
         }
     }
     errors

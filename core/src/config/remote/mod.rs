@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::broker::{BrokerConfig, Reader};
+use super::broker::{BrokerConfig, NoticeKind, Reader};
 use super::broker_table::{BROKER, BROKERS, METADATA_CLIENT};
 use super::definition::{Definition, Effect, find, int, long, short};
 use super::properties::Setting;
@@ -26,8 +26,7 @@ const METADATA_CLASS: &str = "remote.log.metadata.manager.class.name";
 const METADATA_PREFIX: &str = "remote.log.metadata.manager.impl.prefix";
 const CREDENTIALS: &str = "corelane.remote.credentials";
 const AIVEN_CLASS: &str = "io.aiven.kafka.tieredstorage.RemoteStorageManager";
-/// The end of the notice about a setting that needs the switch.
-pub const TIERING_IS_OFF: &str = "tiered storage is off without remote.log.storage.system.enable=true";
+const TIERING_IS_OFF: &str = "tiered storage is off without remote.log.storage.system.enable=true";
 
 const PARTITIONS: Definition = int("remote.log.metadata.topic.num.partitions").default("50").at_least(1);
 const REPLICAS: Definition = short("remote.log.metadata.topic.replication.factor").default("3").at_least(1);
@@ -147,17 +146,16 @@ impl Reader {
     }
 
     fn note_unused_tiering(&mut self) {
-        let reason = if self.kind == NodeKind::Controller { BROKERS } else { TIERING_IS_OFF };
         let acts = |name: &str| find(BROKER, name).is_some_and(|it| it.effect_on(self.kind) == Effect::Acts);
         let is_unused = |name: &&String| self.plugin_prefixes.covers(name) || (needs_switch(name) && acts(name));
         let unused: Vec<String> = self.set.keys().filter(is_unused).cloned().collect();
         for name in unused {
-            self.note_no_effect(&name, reason);
+            if self.kind == NodeKind::Controller {
+                self.note_no_effect(&name, BROKERS);
+            } else {
+                self.note_ignored(NoticeKind::TieringIsOff, &name, TIERING_IS_OFF);
+            }
         }
-    }
-
-    fn note_no_effect(&mut self, name: &str, reason: &str) {
-        self.notice(name, format!("{name} has no effect: {reason}"));
     }
 
     /// The settings of one plugin, without their prefix.

@@ -66,7 +66,7 @@ fn split(setting: &Setting) -> Result<(&str, &str), ConfigError> {
 }
 
 fn error(setting: &Setting, message: &str) -> ConfigError {
-    ConfigError { location: setting.location.clone(), message: format!("{}: {message}", Text::new(&setting.name)) }
+    ConfigError::new(setting.location.clone(), format!("{}: {message}", Text::new(&setting.name)))
 }
 
 /// The settings of one cluster.

@@ -8,9 +8,7 @@ use corelane_tidy::files;
 const READERS: &[(&str, &[&str])] = &[
     ("core/control/src/controller/refusal.rs", &["decode", "explained_leader", "is_loss_of_protection"]),
     ("core/coordinators/src/share/state/wire.rs", &["says_exact"]),
-    ("core/src/config/unresolved.rs", &["without_unresolved", "conceal_resolved"]),
     ("server/console/src/pages/schemas.rs", &["describe_incompatibility"]),
-    ("tools/node/src/commands/check/store.rs", &["has_unused_settings"]),
     ("tools/src/kafka_tools/groups/consumer.rs", &["is_of_other_type"]),
     ("tools/src/support/coordinator.rs", &["lacks_brokers"]),
     ("tools/src/support/notices.rs", &["without_line_number"]),

@@ -81,9 +81,11 @@ pub(super) fn first_voters(config: &BrokerConfig, initial: Option<&str>) -> Resu
 
 /// Reports `initial` if static voters override it.
 pub(super) fn notice(config: &BrokerConfig, initial: Option<&str>) -> Option<Notice> {
-    (initial.is_some() && elements(config, VOTERS).next().is_some()).then(|| Notice {
-        location: SettingSource::Environment(INITIAL_CONTROLLERS.into()),
-        message: format!("it has no effect: {VOTERS} names the voters"),
+    (initial.is_some() && elements(config, VOTERS).next().is_some()).then(|| {
+        Notice::new(
+            SettingSource::Environment(INITIAL_CONTROLLERS.into()),
+            format!("it has no effect: {VOTERS} names the voters"),
+        )
     })
 }
 

@@ -87,7 +87,7 @@ impl Secrets {
 }
 
 pub(super) fn notice(variable: &str, message: String) -> Notice {
-    Notice { location: SettingSource::Environment(variable.into()), message }
+    Notice::new(SettingSource::Environment(variable.into()), message)
 }
 
 /// Adds a setting that `variable` stands for, unless the user has set it by its own name.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use corelane_core::config::{BrokerConfig, Notice, StoreConfig, TIERING_IS_OFF};
+use corelane_core::config::{BrokerConfig, Notice, NoticeKind, StoreConfig};
 use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
 use corelane_store::BlockingStore;
 use corelane_tools::support::random::random_bits;
@@ -40,9 +40,8 @@ impl Tiering {
     }
 }
 
-/// Only the notices tell this. The reader of the settings writes them with the same constant.
 fn has_unused_settings(notices: &[Notice]) -> bool {
-    notices.iter().any(|notice| notice.message.ends_with(TIERING_IS_OFF))
+    notices.iter().any(|notice| matches!(notice.kind, NoticeKind::TieringIsOff(_)))
 }
 
 /// Without `may_write`, it only reads.

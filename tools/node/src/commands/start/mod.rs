@@ -256,7 +256,7 @@ fn name_machine(config: &mut BrokerConfig, notices: &mut Vec<Notice>) -> Result<
         Err(why) => {
             let message =
                 format!("{why}: clients are told localhost, which only those on this machine can connect to; {remedy}");
-            notices.push(Notice { location: SettingSource::BuiltIn, message });
+            notices.push(Notice::new(SettingSource::BuiltIn, message));
             "localhost".to_owned()
         }
     };

@@ -103,5 +103,5 @@ fn default(name: &str, value: &str) -> Setting {
 }
 
 fn notice(setting: &Setting, text: &str) -> Notice {
-    Notice { location: setting.location.clone(), message: format!("{} {text}", setting.name) }
+    Notice::new(setting.location.clone(), format!("{} {text}", setting.name))
 }
