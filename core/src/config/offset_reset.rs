@@ -1,6 +1,10 @@
 //! The values of `share.auto.offset.reset`.
 
+use jiff::SignedDuration;
+
 use super::parse_iso_duration;
+
+const BY_DURATION: &str = "by_duration:";
 
 /// The place at which a share group begins to read a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,18 +24,25 @@ impl OffsetReset {
             "earliest" => Some(Self::Earliest),
             "latest" => Some(Self::Latest),
             _ => {
-                let age = parse_iso_duration(text.strip_prefix("by_duration:")?).filter(|age| !age.is_negative())?;
-                Some(Self::ByDuration { age_ms: age.as_millis().try_into().ok()? })
+                let age = parse_iso_duration(text.strip_prefix(BY_DURATION)?)?;
+                (!age.is_negative()).then(|| Self::by_duration(age))
             }
         }
     }
 
     /// The meaning of a group's stored value, which is empty if it has none.
     ///
-    /// Kafka also accepts a sign inside a duration, and ages beyond 20,000 years. Such a group skips no record.
+    /// A stored age may be too large for Java, or negative by less than a millisecond.
     #[must_use]
     pub fn of_stored(text: &str) -> Self {
-        Self::parse(text).unwrap_or(if text.starts_with("by_duration:") { Self::Earliest } else { Self::Latest })
+        match text.strip_prefix(BY_DURATION) {
+            Some(age) => Self::by_duration(parse_iso_duration(age).unwrap_or(SignedDuration::MAX)),
+            None => Self::parse(text).unwrap_or(Self::Latest),
+        }
+    }
+
+    fn by_duration(age: SignedDuration) -> Self {
+        Self::ByDuration { age_ms: age.as_millis().max(0).try_into().unwrap_or(i64::MAX) }
     }
 }
 
@@ -42,13 +53,27 @@ mod tests {
     #[test]
     fn an_age_is_not_negative() {
         assert_eq!(OffsetReset::parse("by_duration:PT1H"), Some(OffsetReset::ByDuration { age_ms: 3_600_000 }));
+        assert_eq!(OffsetReset::parse("by_duration:PT1H-61M"), None);
         assert_eq!(OffsetReset::parse("by_duration:-PT0.0001S"), None);
     }
 
     #[test]
-    fn a_stored_age_that_only_kafka_parses_skips_no_record() {
-        assert_eq!(OffsetReset::of_stored("by_duration:PT1H-30M"), OffsetReset::Earliest);
-        assert_eq!(OffsetReset::of_stored("by_duration:P9999999D"), OffsetReset::Earliest);
+    fn a_stored_age_keeps_its_meaning() {
+        for (age, age_ms) in [
+            ("PT1H-30M", 1_800_000),
+            ("PT1.S", 1_000),
+            ("P9999999D", 863_999_913_600_000),
+            ("P106751991167300D", i64::MAX),
+            ("P106751991167301D", i64::MAX),
+            ("-PT0.0001S", 0),
+        ] {
+            assert_eq!(
+                OffsetReset::of_stored(&format!("by_duration:{age}")),
+                OffsetReset::ByDuration { age_ms },
+                "{age}"
+            );
+        }
+        assert_eq!(OffsetReset::of_stored("earliest"), OffsetReset::Earliest);
         assert_eq!(OffsetReset::of_stored(""), OffsetReset::Latest);
     }
 }
