@@ -3,10 +3,12 @@
 These are format versions 1, 2 and 4. cluster/test_released_cluster.py has 3, and tiered/test_released_store.py has 5.
 """
 
+import subprocess
+
 import pytest
 
 from directory.test_released import released
-from harness.stored_settings import check_and_delete_settings, store_settings
+from harness.stored_settings import OUTDATED, await_deletion, check_and_delete_settings, store_settings
 from start.test_log_directories import refusal
 
 ASKS_KAFKA = False
@@ -17,6 +19,17 @@ def test_outdated_settings_open_and_can_be_deleted(brokers, archive):
     broker = released(brokers, "corelane-2", archive)
     store_settings(broker.directory)
     check_and_delete_settings(broker.start().address, broker.directory)
+
+
+def test_configs_alter_deletes_the_settings_that_describe_omits(brokers):
+    broker = released(brokers, "corelane-2", "fd7462c5-journal")
+    store_settings(broker.directory)
+    command = [broker.binary, "configs", "alter", "--broker-defaults", "--delete-config", ",".join(OUTDATED)]
+    command += ["-b", broker.start().address]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 0, done.stderr
+    assert "note: corelane.append.engine was not set, or was stored without effect." in done.stderr
+    await_deletion(broker.directory)
 
 
 @pytest.mark.parametrize(

@@ -42,6 +42,16 @@ def store_settings(*directories: Path) -> None:
         segment.write_bytes(log + batch.encode())
 
 
+def await_deletion(directory: Path) -> None:
+    """Reads the metadata log, because DescribeConfigs leaves out a stored value that the broker ignores."""
+
+    def are_deleted() -> bool:
+        log = b"".join(segment.read_bytes() for segment in last_segment(directory).parent.glob("*.log"))
+        return all(default_of_brokers(name, None) in log for name in OUTDATED)
+
+    until("the settings are deleted", are_deleted)
+
+
 def check_and_delete_settings(address: str, directory: Path) -> None:
     """The valid setting is there, and the outdated ones can be deleted."""
 
@@ -50,11 +60,6 @@ def check_and_delete_settings(address: str, directory: Path) -> None:
         command += ["--bootstrap-server", address]
         return subprocess.check_output(command, executable=Corelane.binary, text=True, timeout=60)
 
-    def are_deleted() -> bool:
-        # DescribeConfigs leaves out a stored value that the broker ignores.
-        log = b"".join(segment.read_bytes() for segment in last_segment(directory).parent.glob("*.log"))
-        return all(default_of_brokers(name, None) in log for name in OUTDATED)
-
     configs("--alter", "--delete-config", ",".join(OUTDATED))
-    until("the settings are deleted", are_deleted)
+    await_deletion(directory)
     assert "log.cleaner.min.compaction.lag.ms=1234" in configs("--describe")

@@ -58,7 +58,6 @@ fn settings_are_described_and_changed() {
     for (arguments, words) in [
         (&["--group", "g", "--add-config", "consumer.session.timeout.ms=1"][..], "INVALID_CONFIG"),
         (&["--entity-type", "groups", "--entity-default", "--add-config", "a=1"], "no common settings"),
-        (&["-t", "t", "--delete-config", "flush.messages"], "not set and so not to be deleted: flush.messages"),
         (&["-t", "t", "--add-config", "no.such=1"], "INVALID_CONFIG"),
         (&["-t", "none", "--add-config", "flush.ms=1"], "UNKNOWN_TOPIC_OR_PARTITION"),
         (&["-t", "t", "--add-config", "flush.ms"], "is not NAME=VALUE"),

@@ -116,9 +116,9 @@ pub(crate) struct Changes {
     /// Settings to reset to their defaults, separated by commas.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(crate) delete_config: Vec<String>,
-    /// Sends the deletion of an unset setting to the broker instead of rejecting it here.
+    /// Prints no note about the deletion of a setting that is not set.
     #[arg(skip)]
-    deletes_unset: bool,
+    deletes_silently: bool,
 }
 
 impl Changes {
@@ -136,9 +136,9 @@ impl Changes {
         Ok(additions)
     }
 
-    /// Returns a copy that lets the broker decide about deleting a setting that is not set.
-    pub(crate) fn deleting_unset(&self) -> Self {
-        Self { deletes_unset: true, ..self.clone() }
+    /// Returns a copy that deletes a setting that is not set without a note, as Kafka's tool does.
+    pub(crate) fn deleting_silently(&self) -> Self {
+        Self { deletes_silently: true, ..self.clone() }
     }
 }
 
@@ -340,23 +340,23 @@ pub(crate) fn alter(admin: &mut Admin, wanted: &EntityArguments, changes: &Chang
     for (name, value) in &mut additions {
         *value = plain_value(name, value)?;
     }
-    if !changes.delete_config.is_empty() && !changes.deletes_unset {
+    let mut unlisted: Vec<&String> = Vec::new();
+    if !changes.delete_config.is_empty() && !changes.deletes_silently {
         let set = fetch_configs(admin, entity)?;
-        let is_set = |name: &&String| {
+        let is_listed = |name: &&String| {
             set.iter().any(|row| row.name == name.as_str() && row.config_source == entity.own_source())
         };
-        let missing: Vec<&str> =
-            changes.delete_config.iter().filter(|name| !is_set(name)).map(String::as_str).collect();
-        if !missing.is_empty() {
-            return Err(Failure::new(format!("{entity}: not set and so not to be deleted: {}", missing.join(", ")))
-                .remedy("`corelane configs describe` prints what is set."));
-        }
+        unlisted.extend(changes.delete_config.iter().filter(|name| !is_listed(name)));
     }
+    // DescribeConfigs omits a stored setting that the broker ignores, so an unlisted one is deleted too.
     send_changes(admin, entity, &additions, &changes.delete_config)?;
     match entity {
         Entity::AllBrokers => line("Completed updating default config for brokers in the cluster."),
         entity => line(format!("Completed updating config for {entity}.")),
     }?;
+    for name in unlisted {
+        note(format!("note: {} was not set, or was stored without effect. Check its spelling.", quoted(name)));
+    }
     // Brokers store any name, as Kafka does for its plugins.
     for name in additions.keys() {
         let is_checked = name.starts_with(operations::PREFIX) || name.starts_with(healing::PREFIX);

@@ -54,7 +54,7 @@ impl Configs {
         };
         let entity = EntityArguments::of(resource_type, name.exact(), name == Name::Default);
         match name {
-            _ if self.alter => alter(admin, &entity, &self.changes.deleting_unset()),
+            _ if self.alter => alter(admin, &entity, &self.changes.deleting_silently()),
             Name::Exact(name) => self.describe_one(admin, &entity, kind, name),
             Name::Default | Name::Any => describe(admin, &entity, self.all, false),
         }
