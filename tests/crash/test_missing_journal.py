@@ -70,7 +70,7 @@ def test_tokens_of_an_earlier_release_only_warn(rack):
     remove(journals(data))
     for token in token_files(data):
         token.rename(token.with_name("09123456789012345678.txnindex.cleaned"))
-    assert "an earlier release has used a journal here" in broker.start().log_path.read_text()
+    assert "a release of format version 4 has used a journal here" in broker.start().log_path.read_text()
     assert token_files(data) == []
 
 

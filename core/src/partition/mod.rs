@@ -22,6 +22,7 @@
 //! truncate records that the leader lacks. The state is then rebuilt from the files.
 
 mod durability;
+mod order;
 mod replica;
 mod stored_start;
 #[cfg(test)]
@@ -30,6 +31,7 @@ mod tiers;
 mod verification;
 
 pub use self::durability::SyncTarget;
+pub use self::order::Disorder;
 pub use self::replica::Leadership;
 use self::stored_start::StoredStart;
 
@@ -224,14 +226,14 @@ pub struct Recovered {
 impl Partition {
     /// The machine of a log that was just opened or made. `random` spreads rolls.
     ///
-    /// In a strict topic nothing above `recovered.durable` is visible until the first sync has succeeded.
+    /// In a strict topic nothing above `recovered.durable` is visible until the first sync has succeeded. The offsets
+    /// come from a disk, so the caller must [check their order](Self::check_order) before it uses the machine.
     #[must_use]
     pub fn new(settings: LogSettings, leadership: Leadership, recovered: Recovered, random: u64) -> Self {
         let Recovered { segments, index, log_start, log_end, durable, mut producers, mut epochs } = recovered;
         producers.end_history();
         let active = segments.last().expect("a log has at least one segment");
         let written = Mark { offset: log_end, segment: active.base, bytes: active.bytes };
-        assert!(log_start <= log_end, "a log starts before it ends");
         let local_start = segments.first().map_or(log_start, |first| first.base);
         // Only the durable offset is known, not its position, so no bytes of the active segment count as durable.
         let durable = if durable >= log_end {

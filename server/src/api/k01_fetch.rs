@@ -2,7 +2,7 @@
 //! too few, and reads them.
 //!
 //! An owner gives a plan: file, position and length. The shard of the connection reads the records, just before it
-//! sends them, from the file or from the [tail cache](crate::storage::read::tail_cache).
+//! sends them, from the file or from the tail cache.
 
 use corelane_core::base::{BrokerEpoch, Monotonic, NodeId};
 use corelane_core::fetch_session::SessionFetch;

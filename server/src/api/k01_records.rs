@@ -24,7 +24,7 @@ use corelane_core::record::legacy::Format;
 use super::k01_down_conversion::{convert, error_code};
 use crate::request::memory_budget::ResponseMemory;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::{Cached, Range, ReadResult, RemoteRecords};
+use crate::storage::{Range, ReadResult, RemoteRecords, StoredBatches};
 use crate::subscription::reading::Lease;
 use crate::subscription::table::Taken;
 
@@ -33,15 +33,13 @@ const VERSION_WITH_BYTES_MAX: i16 = 3;
 
 /// Records that are not read before the response is encoded. They come from memory, or are sent from their file.
 pub(super) struct StoredRecords<File> {
-    pub(super) file: File,
-    pub(super) position: FilePosition,
+    pub(super) batches: StoredBatches<File>,
     pub(super) len: u32,
-    pub(super) cached: Cached,
 }
 
 impl<File> StoredRecords<File> {
     pub(super) fn is_cached(&self) -> bool {
-        !matches!(self.cached, Cached::No)
+        self.batches.was_cached()
     }
 }
 
@@ -191,12 +189,15 @@ async fn read_partitions<S: ShardSys>(
         let is_cached = is_whole
             && options.may_copy
             && options.format.is_none()
-            && shard.tail_cache.has(&range.cached, range.position, range.whole_bytes as usize);
+            && shard.storage.tail_cache.has_batches(&range.batches, range.whole_bytes as usize);
         let file_bytes_min = if is_cached { 0 } else { options.file_bytes_min };
         if let Some((stand_in, len)) = from_file(&range, limit, is_first, file_bytes_min) {
-            let cached = if is_cached { range.cached } else { Cached::No };
+            let mut batches = range.batches;
+            if !is_cached {
+                batches.forget_cached();
+            }
             partition.records = stand_in;
-            partition.file = Some(StoredRecords { file: range.file, position: range.position, len, cached });
+            partition.file = Some(StoredRecords { batches, len });
         } else if options.may_copy || is_first {
             is_cut = !is_whole;
             match (copy(shard, &range, limit).await, options.format) {
@@ -267,18 +268,18 @@ async fn convert_into<S: ShardSys>(
 async fn copy<S: ShardSys>(shard: &Shard<S>, range: &Range<S::File>, limit: usize) -> io::Result<Bytes> {
     let bytes_max = range.first_bytes.max(limit as u64).min(range.whole_bytes);
     let wanted = usize::try_from(bytes_max).map_err(io::Error::other)?;
-    let mut chunk = shard.sys.read_at(&range.file, range.position, wanted).await?;
+    let mut chunk = shard.storage.read(&range.batches, wanted).await?;
     let limits = ReadLimits {
-        start: range.position,
+        start: range.batches.position(),
         bytes_max,
         // The range has visible records only.
         readable_end: Offset(i64::MAX),
         is_first_batch_whole: true,
     };
     let (Walked::Found(end) | Walked::ReadAt(end)) = limits
-        .find_end(&chunk, range.position)
+        .find_end(&chunk, range.batches.position())
         .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "no batch where one should begin"))?;
-    chunk.truncate(usize::try_from(end.0 - range.position.0).map_err(io::Error::other)?);
+    chunk.truncate(usize::try_from(end.0 - range.batches.position().0).map_err(io::Error::other)?);
     // A small part must not keep a large buffer.
     Ok(if chunk.len() < wanted / 2 { Bytes::copy_from_slice(&chunk) } else { chunk })
 }

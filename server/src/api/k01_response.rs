@@ -178,13 +178,13 @@ impl<File> FrameBuilder<File> {
                 }
                 Some(WrittenPiece::Bytes(bytes)) => self.push(Piece::Bytes(bytes)),
                 Some(WrittenPiece::StandIn { length }) => {
-                    let StoredRecords { file, position, len, cached } =
-                        self.stored.next().expect("each stand-in has its records");
+                    let StoredRecords { batches, len } = self.stored.next().expect("each stand-in has its records");
                     assert_eq!(length, len as usize, "and stands for all of them");
                     // The cache may have lost them during a wait.
-                    if shard.tail_cache.copy(&cached, position, length, &mut self.joined) {
+                    if shard.storage.tail_cache.copy_batches(&batches, length, &mut self.joined) {
                         copied_bytes += length;
                     } else {
+                        let (file, position) = batches.into_file();
                         self.push(Piece::File { file, position, len });
                     }
                 }

@@ -14,10 +14,10 @@ use corelane_core::telemetry::ClientSoftware;
 use super::forwarded::is_forwarded;
 use super::telemetry::is_telemetry;
 use super::{HandlerResult, SERVED, served};
-use crate::catalog::Catalog;
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
+use crate::shard::node_shared::NodeShared;
 
 /// First version whose clients accept a feature with the minimum 0 (KAFKA-17492).
 const VERSION_WITH_ZERO_MINIMUMS: i16 = 4;
@@ -56,7 +56,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     request.respond(&ApiVersionsResponse {
         api_keys: served(shard)
             .filter(|(key, _)| has_telemetry || !is_telemetry(*key))
-            .filter_map(|api| if shard.forwards_changes() { passed_on(&catalog, &api) } else { Some(entry(&api)) })
+            .filter_map(|api| if shard.forwards_changes() { passed_on(shard.node(), &api) } else { Some(entry(&api)) })
             .collect(),
         supported_features: supported
             .map(|feature| SupportedFeatureKey {
@@ -80,9 +80,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
 }
 
 /// The versions of an API. Those of a forwarded API are limited to the versions that the controllers know.
-fn passed_on(catalog: &Catalog, api: &(ApiKey, RangeInclusive<i16>)) -> Option<ApiVersion> {
+fn passed_on(node: &NodeShared, api: &(ApiKey, RangeInclusive<i16>)) -> Option<ApiVersion> {
     let ours = entry(api);
-    match catalog.start.controller_versions.get().filter(|_| is_forwarded(api.0)) {
+    match node.control.controller_versions.get().filter(|_| is_forwarded(api.0)) {
         None => Some(ours),
         Some(controllers) => {
             let theirs = controllers.get(&ours.api_key)?;

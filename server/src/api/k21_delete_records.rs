@@ -24,7 +24,7 @@ use crate::services::Services;
 use crate::shard::calls::{DeleteRecords, WriteCheckpoints};
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::{CheckpointScope, DeleteRecordsItem, PartitionKey};
+use crate::storage::{CheckpointScope, DeleteRecordsItem, DiskId, PartitionKey};
 use crate::task_sync::{all_of, collect_paced};
 
 /// The offset that stands for the high watermark.
@@ -53,7 +53,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let found = for_each_partition(shard, request, is_allowed, named, to_item, call).await;
     let directory_of = |name: &str, index: i32| {
         let key = PartitionKey { topic: catalog.topic_by_name(name)?.image.id, index: PartitionIndex(index) };
-        catalog.start.log_locations.get(key).directory
+        shard.node().storage.locations.get(key).directory
     };
     let mut directories = BTreeSet::new();
     for (name, partitions) in &found {
@@ -101,7 +101,7 @@ fn may_delete(own: &Catalog, catalog: &Catalog, name: &str) -> Result<(), ErrorC
 }
 
 /// Checkpoints the log start offsets. Retries on a full disk, because the deletion is about to free space.
-async fn write_checkpoints<S: ShardSys>(shard: &Shard<S>, directory: usize) -> Result<(), ErrorCode> {
+async fn write_checkpoints<S: ShardSys>(shard: &Shard<S>, directory: DiskId) -> Result<(), ErrorCode> {
     let mut tries = 0;
     loop {
         let Err(error) = shard.call(FIRST_SHARD, WriteCheckpoints(directory, CheckpointScope::LogStarts)).await else {

@@ -37,7 +37,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let allowed = if access.has_cluster(Operation::ALTER) { Ok(()) } else { access.cluster(Operation::CLUSTER_ACTION) };
     // Order: the request takes its place before its first turn.
     let unposted = request.unposted.take().unwrap_or_default();
-    let earlier = if allowed.is_ok() { shard.catalog().start.marker_requests.enter(&unposted) } else { Vec::new() };
+    let earlier = if allowed.is_ok() { shard.node().marker_requests.enter(&unposted) } else { Vec::new() };
     let own = unposted.watch();
     request.unposted.set(Some(unposted));
     let in_order = request.keep_order().await;

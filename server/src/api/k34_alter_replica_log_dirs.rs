@@ -17,31 +17,31 @@ use super::operation_log::Partitions;
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
-use crate::storage::{MoveError, PartitionKey};
+use crate::storage::{DiskId, MoveError, PartitionKey};
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: AlterReplicaLogDirsRequest = request.decode()?;
     let shard = &services.shard;
     let allowed = services.security.access(request).cluster(Operation::ALTER);
     let catalog = shard.catalog();
-    let directories = &catalog.start.directories;
+    let directories = shard.directories();
     let mut refusal = None;
     let mut started = Partitions::default();
     let mut cancelled = Partitions::default();
-    let mut outcome = async |topic: &str, index: PartitionIndex, target: usize| {
+    let mut outcome = async |topic: &str, index: PartitionIndex, target: DiskId| {
         let name = (topic.to_owned(), index);
         let key = catalog.topic_by_name(topic).map(|known| PartitionKey { topic: known.image.id, index });
-        let pending = key.and_then(|key| catalog.start.log_moves.pending(key));
+        let pending = key.and_then(|key| shard.node().storage.moves.pending(key));
         // The source of a move is often cordoned.
         let cancels = pending.is_some_and(|(_, it)| it.source == target);
-        if directories.0[target].is_broken() && !cancels {
+        if directories[target].is_broken() && !cancels {
             return ErrorCode::KAFKA_STORAGE_ERROR;
         }
-        if directories.0[target].is_cordoned() && !cancels {
+        if directories[target].is_cordoned() && !cancels {
             return ErrorCode::INVALID_REPLICA_ASSIGNMENT;
         }
         if let Some(key) = key.filter(|key| catalog.holds(*key)) {
-            let stays = pending.is_none() && catalog.start.log_locations.get(key).directory == Some(target);
+            let stays = pending.is_none() && shard.node().storage.locations.get(key).directory == Some(target);
             let answer = match shard.move_log(key, target, None).await {
                 Ok(()) if stays => Some(ErrorCode::NONE),
                 Ok(()) => {
@@ -58,11 +58,11 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             };
             if let Some(code) = answer {
                 // An earlier request may have come while the log was being opened.
-                catalog.start.log_locations.take_preferred(&name);
+                shard.node().storage.locations.take_preferred(&name);
                 return code;
             }
         }
-        if !catalog.start.log_locations.prefer(name, directories.0[target].id) {
+        if !shard.node().storage.locations.prefer(name, directories[target].id) {
             ErrorCode::POLICY_VIOLATION
         } else if key.is_some_and(|key| catalog.has_partition(key)) {
             // As in Kafka. Its tool asks again until a reassignment has brought the replica.
@@ -100,7 +100,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         );
     }
     if let Some((partition, target, error)) = refusal {
-        let to = directories.0[target].path.display();
+        let to = directories[target].path.display();
         tracing::warn!(%partition, %to, %error, "a move between data directories was refused");
     }
     request.respond_wide(&services.shard.sys, AlterReplicaLogDirsResponse { results, ..Default::default() }).await

@@ -38,10 +38,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         }
     }
     let catalog = shard.catalog();
-    let start = &catalog.start;
     // Order: a move that ends meanwhile must not look like one that was given up.
-    let moves = start.log_moves.list();
-    let mut topics = vec![Sizes::new(); start.directories.0.len()];
+    let moves = shard.node().storage.moves.list();
+    let mut topics = vec![Sizes::new(); shard.directories().all().len()];
     for log in shard.checkpoint_offsets(shard.view(request.origin).shards()).await {
         shard.sys.pace_small_step().await;
         if body.topics.is_some() && !wanted.contains(&(log.topic.as_str(), log.index.0)) {
@@ -54,13 +53,13 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             && moving.source == log.directory
         {
             let copy = (moving.copied_bytes, Some(moving.offset_lag()));
-            topics[moving.target].entry(log.topic.clone()).or_default().insert(log.index, copy);
+            topics[moving.target.index()].entry(log.topic.clone()).or_default().insert(log.index, copy);
         }
-        if let Some(topics) = topics.get_mut(log.directory) {
+        if let Some(topics) = topics.get_mut(log.directory.index()) {
             topics.entry(log.topic).or_default().insert(log.index, (log.bytes, None));
         }
     }
-    let directories = start.directories.0.iter().zip(topics).filter(|(directory, _)| directory.has_partitions);
+    let directories = shard.directories().all().iter().zip(topics).filter(|(directory, _)| directory.has_partitions);
     let results = all_of(directories.map(|(directory, topics)| describe(shard, directory, topics)).collect()).await;
     let results = request.collect(results.into_iter());
     request.respond_wide(&services.shard.sys, DescribeLogDirsResponse { results, ..Default::default() }).await

@@ -27,7 +27,7 @@ use crate::services::Services;
 use crate::shard::share_calls::{Acquired, Source};
 use crate::shard::{Shard, ShardSys};
 use crate::share::error_of;
-use crate::storage::{Cached, PartitionKey};
+use crate::storage::PartitionKey;
 
 /// A partition of a response.
 pub(super) struct Row<File> {
@@ -71,8 +71,8 @@ pub(super) async fn read_records<S: ShardSys>(services: &Services<S>, rows: &mut
         pacer.step().await;
         let (Some(acquired), None) = (&row.acquired, &row.error) else { continue };
         let bytes = usize::try_from(acquired.bytes).unwrap_or(usize::MAX);
-        let (file, cached, position) = match &acquired.source {
-            Source::Stored { file, cached, position } => (file, cached, *position),
+        let stored = match &acquired.source {
+            Source::Stored(batches) => batches,
             Source::Filtered(batches) | Source::Remote(batches) => {
                 // A remote batch has no other way to its consumer, however large it is.
                 let must_go = copied == 0 && matches!(acquired.source, Source::Remote(_));
@@ -89,10 +89,7 @@ pub(super) async fn read_records<S: ShardSys>(services: &Services<S>, rows: &mut
             (row.records, row.is_from_file) = (stand_in, true);
             continue;
         }
-        let read = match services.shard.tail_cache.read(cached, position, bytes) {
-            Some(records) => Ok(records),
-            None => services.shard.sys.read_at(file, position, bytes).await,
-        };
+        let read = services.shard.storage.read(stored, bytes).await;
         match read {
             Ok(records) if records.len() == bytes => (row.records, copied) = (records, copied + bytes),
             failed => {
@@ -120,11 +117,11 @@ pub(super) async fn respond<S: ShardSys>(
     let mut pacer = Pacer::new(&shard.sys);
     for (key, row) in rows.all {
         pacer.step().await;
-        if let Some(Acquired { source: Source::Stored { file, position, .. }, bytes, .. }) = &row.acquired
+        if let Some(Acquired { source: Source::Stored(batches), bytes, .. }) = &row.acquired
             && row.is_from_file
         {
             let len = u32::try_from(*bytes).expect("a stand-in is smaller");
-            files.push(StoredRecords { file: file.clone(), position: *position, len, cached: Cached::No });
+            files.push(StoredRecords { batches: batches.uncached(), len });
         }
         let mut errors = row.error.iter().chain(&row.acknowledge_error);
         let leader = errors.find_map(|error| leader_hint(shard, request, key, error.code));

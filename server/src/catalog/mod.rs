@@ -5,13 +5,8 @@
 
 mod newest;
 
-use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::Arc;
 
-use corelane_control::health::PlanProgress;
-use corelane_coordinators::share::session::SessionDirectory;
 use corelane_coordinators::share::state::SHARE_STATE_TOPIC_NAME;
 use corelane_core::base::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, Uuid};
 use corelane_core::config::{BrokerConfig, ThrottledReplicas, TopicConfig, TopicOverrides, can_be_tiered};
@@ -24,19 +19,12 @@ use corelane_core::owners::{Owners, RecordedLoads};
 use corelane_core::partition::{Leadership, LogSettings};
 use corelane_core::record::{AppendRules, TimestampType};
 use corelane_core::remote::METADATA_TOPIC;
-use corelane_core::replication::Throttles;
 use corelane_core::shared_map::SharedMap;
 use corelane_core::telemetry::Subscriptions;
 
-use self::newest::NewestCatalog;
-use crate::request::marker_requests::MarkerRequests;
+pub(crate) use self::newest::NewestCatalog;
 use crate::settings::Settings;
-use crate::shared_set::SharedSet;
-use crate::storage::{
-    CleaningPermits, LogDirectories, LogLocations, LogMoves, NodeDownloads, PartitionKey, ProducerTotal, SharedClock,
-    WideWindows,
-};
-use crate::transport::order::ChangeOrder;
+use crate::storage::PartitionKey;
 
 /// A topic with its effective settings.
 #[derive(Clone, Debug)]
@@ -62,18 +50,10 @@ pub(crate) struct TopicSettings {
     pub(crate) deletes: bool,
 }
 
-/// Versions by API key.
-pub(crate) type ApiRanges = BTreeMap<i16, RangeInclusive<i16>>;
-
-/// Facts that the node determined at startup, and state that all shards share.
+/// Facts that the node determined at startup. None of them changes.
 #[derive(Clone, Debug, Default)]
 pub struct StartFacts {
-    pub(crate) directories: LogDirectories,
-    pub(crate) log_locations: Arc<LogLocations>,
-    pub(crate) log_moves: Arc<LogMoves>,
     pub(crate) recorded_loads: RecordedLoads,
-    /// The pace that the uploads of all shards share.
-    pub(crate) upload_pace: corelane_core::remote::store::UploadPace,
     pub(crate) cluster_id: String,
     /// A secret for hashes of keys that clients choose.
     pub(crate) hash_key: u64,
@@ -83,50 +63,8 @@ pub struct StartFacts {
     pub(crate) incarnation_id: Option<Uuid>,
     /// The registration of the last run, if that has stopped cleanly.
     pub(crate) cleanly_stopped: Option<BrokerEpoch>,
-    /// The API versions of the controllers, once known. They limit the advertised versions of forwarded requests.
-    pub(crate) controller_versions: Arc<OnceLock<ApiRanges>>,
-    /// This node is not the only voter of the metadata quorum. Set by the control thread.
-    pub(crate) has_other_voters: Arc<AtomicBool>,
-    /// If the clock passes this, the process [was paused](crate::failover::own_pause). Set by the control thread.
-    pub(crate) pause_deadline_ns: Arc<AtomicU64>,
-    /// Until then, no controller replaces this broker for its silence. Set by the control thread, as the next one is.
-    pub(crate) lease_end_ns: Arc<AtomicU64>,
-    /// A pause of the process has ended that lease, and there is no new one yet.
-    pub(crate) has_lost_lease_in_pause: Arc<AtomicBool>,
-    /// Logs that the start has found shorter than their checkpoints.
-    pub(crate) shortened_logs: Arc<SharedSet<PartitionKey>>,
-    /// Counts the logs of which the start has found no trace, and that other replicas have.
-    pub(crate) missing_logs: Arc<AtomicUsize>,
     /// The bound ports of each listener: one, or one for each shard. The system chooses them where the setting is 0.
     pub(crate) ports: Vec<Vec<u16>>,
-    /// The records of coordinators are in the partitions that their ids map to. Set once, by shard 0.
-    pub(crate) relocated: Arc<AtomicBool>,
-    /// Logs that are [refused](crate::storage::recovery::refusal) for their content.
-    pub(crate) refused_logs: Arc<SharedSet<PartitionKey>>,
-    pub(crate) newest_catalog: Arc<NewestCatalog>,
-    /// Counts the times that logs were opened after the publication that brought them, were found lost, or moved.
-    pub(crate) late_openings: Arc<AtomicUsize>,
-    /// Directories of deleted logs that are not renamed yet. The next topic of that name may lie on another shard.
-    pub(crate) names_in_deletion: Arc<SharedSet<String>>,
-    /// The throttled replication traffic of all shards together.
-    pub(crate) throttles: Arc<Throttles>,
-    /// The progress of a balance or a removal, as the controller last told it. Set by the control thread.
-    pub(crate) plan_progress: Arc<Mutex<Option<PlanProgress>>>,
-    pub(crate) cleaning_permits: Arc<CleaningPermits>,
-    pub(crate) retention_clock: Arc<SharedClock>,
-    pub(crate) wide_windows: Arc<WideWindows>,
-    pub(crate) producer_total: Arc<ProducerTotal>,
-    pub(crate) remote_downloads: Arc<NodeDownloads>,
-    pub(crate) share_sessions: Arc<SessionDirectory>,
-    pub(crate) marker_requests: Arc<MarkerRequests>,
-    pub(crate) change_order: Arc<ChangeOrder>,
-}
-
-impl StartFacts {
-    /// Whether coordinators may read their logs.
-    pub(crate) fn is_relocated(&self) -> bool {
-        self.relocated.load(Ordering::Acquire)
-    }
 }
 
 /// One state of the metadata.

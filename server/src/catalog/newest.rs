@@ -9,7 +9,7 @@ use super::Catalog;
 pub(crate) struct NewestCatalog {
     /// Its metadata offset. A shard that is up to date reads only this, and takes no lock.
     end_offset: AtomicI64,
-    /// Every catalog holds this value, so a strong reference would be a cycle. The control thread keeps it alive.
+    /// The control thread keeps it alive, and so is the one that frees it.
     catalog: Mutex<Weak<Catalog>>,
 }
 

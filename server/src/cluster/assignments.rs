@@ -4,7 +4,7 @@
 //! the broker has a single one, and had the same one when the partition was created. That does not hold after a disk
 //! was replaced.
 //!
-//! A log that is [refused](crate::storage::recovery::refusal) is assigned to the directory that stands for lost ones
+//! A log that is [refused](crate::storage::unusable) is assigned to the directory that stands for lost ones
 //! (KIP-858). The controllers then take this one replica out of the in-sync replicas, and elect another. A
 //! [lost log](crate::services::lost_logs) goes there too, until it is opened.
 //!
@@ -66,19 +66,21 @@ pub(super) async fn report_losses<S: ShardSys>(shard: &Rc<Shard<S>>, cluster: &C
 pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S>>) {
     let mut looked_at: Option<(Arc<MetadataImage>, (usize, bool))> = None;
     let mut has_lost_assignment = false;
-    let start = Arc::clone(&shard.catalog().start);
     while !shard.stopping.get() {
         let published = cluster.quorum.published.next();
         // The catalog of this thread may have partitions whose logs no shard has opened yet.
         let image = cluster.quorum.published_image();
-        let are_all_broken = start.directories.are_all_broken();
-        let changes = (start.refused_logs.changes() + start.late_openings.load(Ordering::Acquire), are_all_broken);
+        let are_all_broken = shard.directories().are_all_broken();
+        let changes = (
+            shard.node().logs.refused.changes() + shard.node().logs.late_openings.load(Ordering::Acquire),
+            are_all_broken,
+        );
         let has_faults = has_lost_assignment
             || are_all_broken
-            || start.refused_logs.changes() > 0
-            || start.directories.0.iter().any(|it| it.is_stalled());
+            || shard.node().logs.refused.changes() > 0
+            || shard.directories().all().iter().any(|it| it.is_stalled());
         // New partitions of a broker with one directory are assigned by the controllers themselves.
-        let ignores_image = !has_faults && start.directories.of_partitions().count() == 1;
+        let ignores_image = !has_faults && shard.directories().of_partitions().count() == 1;
         if looked_at.as_ref().is_some_and(|(seen, at)| *at == changes && (ignores_image || Arc::ptr_eq(seen, &image))) {
             first_of(published, shard.sys.sleep_until(shard.sys.now().plus_ms(ASSIGNMENT_RETRY_MS))).await;
             continue;
@@ -129,9 +131,9 @@ async fn survey<S: ShardSys>(shard: &Rc<Shard<S>>, cluster: &Cluster<S>) -> Surv
     let logs = shard.checkpoint_offsets(shard.all_shards()).await;
     let catalog = shard.catalog();
     let node = shard.settings.config.node_id;
-    let online = catalog.start.directories.ids();
+    let online = shard.directories().ids();
     let knows_losses = cluster.quorum.status().leader.is_some_and(|leader| takes_reports(&catalog.image, leader));
-    let are_all_broken = catalog.start.directories.are_all_broken();
+    let are_all_broken = shard.directories().are_all_broken();
     let has_unreported_loss = logs.iter().any(|log| log.availability == Availability::Lost);
     let mut survey = Survey { has_unreported_loss, ..Survey::default() };
     let found = logs.iter().filter_map(|log| {
@@ -151,7 +153,7 @@ async fn survey<S: ShardSys>(shard: &Rc<Shard<S>>, cluster: &Cluster<S>) -> Surv
             _ if is_dispensable && are_all_broken => directory::LOST,
             _ if is_gone && !knows_losses && awaits_successor(partition, node) => directory::LOST,
             Availability::Open | Availability::Failed | Availability::NoSpace => {
-                catalog.start.directories.0.get(log.directory)?.id
+                shard.directories().get(log.directory)?.id
             }
         };
         survey.has_lost_assignment |= directory == directory::LOST;
@@ -169,7 +171,7 @@ async fn survey<S: ShardSys>(shard: &Rc<Shard<S>>, cluster: &Cluster<S>) -> Surv
         survey.misplaced.entry(directory).or_default().entry(topic).or_default().push(index);
     }
     // Any new log may wait for a hanging disk: for its folder, its name or a thread. Others must lead meanwhile.
-    if let Some(hanging) = catalog.start.directories.0.iter().find(|it| it.is_stalled()) {
+    if let Some(hanging) = shard.directories().all().iter().find(|it| it.is_stalled()) {
         let reported: usize = survey.misplaced.values().flat_map(BTreeMap::values).map(Vec::len).sum();
         for (topic, index) in uncreated(&published, node, &logs).into_iter().take(ASSIGNMENTS_AT_ONCE_MAX - reported) {
             survey.misplaced.entry(hanging.id).or_default().entry(topic).or_default().push(index);

@@ -13,7 +13,7 @@ use corelane_core::metadata::MetadataImage;
 use corelane_core::metadata::operations::BALANCE;
 
 use crate::shard::{Shard, ShardSys};
-use crate::storage::{Availability, CheckpointOffsets, PartitionKey};
+use crate::storage::{Availability, CheckpointOffsets, DiskId, PartitionKey};
 
 #[derive(Default)]
 pub(super) struct DiskBalance {
@@ -30,7 +30,7 @@ pub(super) struct DiskBalance {
 
 struct Move {
     key: PartitionKey,
-    target: usize,
+    target: DiskId,
     bytes: u64,
 }
 
@@ -47,12 +47,12 @@ impl DiskBalance {
         if !is_same {
             *self = Self { balance: balance.map(str::to_owned), ..Self::default() };
         }
-        let moves = shard.catalog().start.log_moves.list();
+        let moves = shard.node().storage.moves.list();
         self.was_moving = !moves.is_empty();
         self.work = Work { partitions: moves.len() as u64, bytes: moves.iter().map(|it| it.1.remaining_bytes()).sum() };
         for (key, _) in moves {
             // A log that has just arrived would be moved back.
-            let Some((_, running)) = shard.catalog().start.log_moves.pending(key) else { continue };
+            let Some((_, running)) = shard.node().storage.moves.pending(key) else { continue };
             if !is_same && running.rate.is_some() {
                 ask(shard, key, running.source, None).await;
             } else if balance.is_some() && running.rate != operations.rate() {
@@ -91,7 +91,7 @@ impl DiskBalance {
     }
 }
 
-async fn ask<S: ShardSys>(shard: &Shard<S>, key: PartitionKey, target: usize, rate: Option<u64>) {
+async fn ask<S: ShardSys>(shard: &Shard<S>, key: PartitionKey, target: DiskId, rate: Option<u64>) {
     if let Err(error) = shard.move_log(key, target, rate).await {
         let catalog = shard.catalog();
         let topic = catalog.image.topic_by_id(key.topic).map(|topic| &*topic.name);
@@ -105,7 +105,7 @@ fn plan(image: &MetadataImage, disks: &[Disk], mut found: Vec<CheckpointOffsets>
     found.compact_sort_by(|a, b| (&a.topic, a.index).cmp(&(&b.topic, b.index)));
     let excluded = image.operations().excluded_topics();
     let logs = Vec::from_iter(found.iter().map(|log| Log {
-        disk: log.directory,
+        disk: log.directory.index(),
         bytes: log.bytes,
         is_fixed: log.availability != Availability::Open || excluded.contains(log.topic.as_str()),
     }));
@@ -114,7 +114,7 @@ fn plan(image: &MetadataImage, disks: &[Disk], mut found: Vec<CheckpointOffsets>
         let log = &found[place];
         Some(Move {
             key: PartitionKey { topic: image.topic_id(&log.topic)?, index: log.index },
-            target,
+            target: DiskId::at(target),
             bytes: log.bytes,
         })
     });

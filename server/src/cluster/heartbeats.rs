@@ -30,7 +30,7 @@ const REPLACED: &str = "another node has registered with this node.id at the sam
 /// record for it.
 fn cordons<S: ShardSys>(shard: &Shard<S>) -> Option<Vec<Uuid>> {
     let catalog = shard.catalog();
-    let cordoned = catalog.start.directories.online().filter(|(_, directory)| directory.is_cordoned());
+    let cordoned = shard.directories().online().filter(|(_, directory)| directory.is_cordoned());
     let ids: Vec<Uuid> = cordoned.map(|(_, directory)| directory.id).collect();
     let had_any = catalog.image.broker(shard.settings.config.node_id).is_some_and(|it| it.cordoned_log_dirs.is_some());
     let is_wanted = !shard.decides_alone() || !ids.is_empty() || had_any;
@@ -39,11 +39,11 @@ fn cordons<S: ShardSys>(shard: &Shard<S>) -> Option<Vec<Uuid>> {
 
 /// The offline directories, and the marks that tell our controllers more about them.
 fn with_marks<S: ShardSys>(shard: &Shard<S>, offline: &BTreeSet<Uuid>) -> Vec<Uuid> {
-    let catalog = shard.catalog();
-    let directories = &catalog.start.directories;
-    let readable = directories.0.iter().filter(|directory| offline.contains(&directory.id) && !directory.is_broken());
+    let directories = shard.directories();
+    let readable =
+        directories.all().iter().filter(|directory| offline.contains(&directory.id) && !directory.is_broken());
     let full = (shard.has_controller() && directories.metadata().is_full()).then_some(METADATA_DISK_FULL);
-    let below_floor = directories.0.iter().filter(|directory| directory.is_below_floor());
+    let below_floor = directories.all().iter().filter(|directory| directory.is_below_floor());
     let marks = readable.map(|it| readable_mark(it.id)).chain(below_floor.map(|it| floor_mark(it.id)));
     offline.iter().copied().chain(marks).chain(full).collect()
 }

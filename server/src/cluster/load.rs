@@ -41,9 +41,8 @@ pub(super) async fn traffic<S: ShardSys>(shard: &Shard<S>) -> Vec<(LogKey, Traff
 
 /// Returns each data directory, and the room of the whole broker, in which each file system counts once.
 pub(super) async fn disks<S: ShardSys>(shard: &Shard<S>, logs: &[CheckpointOffsets]) -> (Vec<Disk>, Room) {
-    let catalog = shard.catalog();
-    let mut disks = vec![Disk::default(); catalog.start.directories.0.len()];
-    for (index, directory) in catalog.start.directories.of_partitions().filter(|(_, it)| !it.is_broken()) {
+    let mut disks = vec![Disk::default(); shard.directories().all().len()];
+    for (index, directory) in shard.directories().of_partitions().filter(|(_, it)| !it.is_broken()) {
         let Some(space) = directory.space(&shard.sys).await else { continue };
         let mut room = Room::default();
         room.add_disk(space.total_bytes, space.usable_bytes, directory.floor_bytes());
@@ -52,7 +51,7 @@ pub(super) async fn disks<S: ShardSys>(shard: &Shard<S>, logs: &[CheckpointOffse
         }
         // Quotas can give the directories of one file system sizes of their own.
         let file_system = if space.file_system == 0 { 0 } else { space.file_system ^ space.total_bytes.reverse_bits() };
-        disks[index] = Disk { room: Some(room), is_cordoned: directory.is_cordoned(), file_system };
+        disks[index.index()] = Disk { room: Some(room), is_cordoned: directory.is_cordoned(), file_system };
     }
     let has_open_disk = disks.iter().any(Disk::is_open);
     let mut sum = Room::default();
@@ -64,7 +63,8 @@ pub(super) async fn disks<S: ShardSys>(shard: &Shard<S>, logs: &[CheckpointOffse
                 continue;
             }
             if is_cordoned && has_open_disk {
-                sum.space.used_bytes += logs.iter().filter(|it| it.directory == index).map(|it| it.bytes).sum::<u64>();
+                sum.space.used_bytes +=
+                    logs.iter().filter(|it| it.directory.index() == index).map(|it| it.bytes).sum::<u64>();
             } else {
                 sum.include(room);
                 counted.push(disk.file_system);
@@ -77,12 +77,12 @@ pub(super) async fn disks<S: ShardSys>(shard: &Shard<S>, logs: &[CheckpointOffse
 /// The values of [`load_rows::KEY`].
 pub(crate) async fn rows<S: ShardSys>(shard: &Shard<S>) -> Vec<String> {
     let catalog = shard.catalog();
-    let has_cordon = catalog.start.directories.0.iter().any(|directory| directory.is_cordoned());
+    let has_cordon = shard.directories().all().iter().any(|directory| directory.is_cordoned());
     let logs = if has_cordon { shard.checkpoint_offsets(shard.all_shards()).await } else { Vec::new() };
     let (measured, room) = disks(shard, &logs).await;
     let mut rows = vec![load_rows::write_room(room)];
-    for (index, _) in catalog.start.directories.of_partitions() {
-        load_rows::append_file_system(&mut rows[0], measured[index].file_system);
+    for (index, _) in shard.directories().of_partitions() {
+        load_rows::append_file_system(&mut rows[0], measured[index.index()].file_system);
     }
     for partitions in traffic(shard).await.chunks(TRAFFIC_ROW_PARTITIONS_MAX) {
         shard.sys.pace().await;

@@ -77,7 +77,7 @@ pub(crate) fn report<S: ShardSys>(shard: &Shard<S>, key: PartitionKey) -> Option
     if log.is_refused() {
         return Some(unreadable);
     }
-    let machine = log.machine.borrow();
+    let machine = log.machine();
     let offset = machine.log_end();
     if machine.leadership() != Leadership::Theirs(leader_epoch)
         || machine.written() < offset

@@ -111,7 +111,7 @@ impl<S: ShardSys> Cluster<S> {
 
     /// Applies `cordoned.log.dirs`, and triggers an immediate heartbeat if it has changed.
     pub(crate) fn apply_cordons(&self, shard: &Shard<S>, catalog: &Catalog) {
-        for (_, directory) in catalog.start.directories.of_partitions().filter(|_| catalog.broker.is_broker) {
+        for (_, directory) in shard.directories().of_partitions().filter(|_| catalog.broker.is_broker) {
             let mut cordons = shard.settings.log_directories.iter().zip(catalog.broker.cordons());
             let is_cordoned = cordons.any(|(path, is_cordoned)| is_cordoned && *path == directory.path);
             if directory.shared.is_cordoned.swap(is_cordoned, Ordering::Relaxed) != is_cordoned {
@@ -140,7 +140,7 @@ impl<S: ShardSys> Cluster<S> {
 
     /// Triggers an immediate heartbeat when a data directory has failed, reached its floor or recovered.
     pub(crate) fn check_directories(&self, directories: &LogDirectories) {
-        let below_floor = directories.0.iter().filter(|directory| directory.is_below_floor()).count();
+        let below_floor = directories.all().iter().filter(|directory| directory.is_below_floor()).count();
         if self.below_floor.replace(below_floor) != below_floor {
             self.lifecycle.changed.raise();
         }

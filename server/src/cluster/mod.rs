@@ -79,7 +79,7 @@ pub(crate) async fn join<S: ShardSys>(
         // Order: the first image of the only voter has the registration, so the logs are opened in their roles.
         quorum.start_publishing();
         if let Some(versions) = cluster.requests.versions() {
-            shard.catalog().start.controller_versions.get_or_init(|| versions);
+            shard.node().control.controller_versions.get_or_init(|| versions);
         }
         // Only a heartbeat opens the session.
         shard.sys.spawn("heartbeats", heartbeats::send(Rc::clone(shard), Rc::clone(&cluster), registration));
@@ -198,7 +198,7 @@ fn registration<S: ShardSys>(
         features: features.collect(),
         rack: settings.config.rack.clone().map(Into::into),
         is_migrating_zk_broker: false,
-        log_dirs: shard.catalog().start.directories.ids(),
+        log_dirs: shard.directories().ids(),
         previous_broker_epoch: cleanly_stopped.unwrap_or(BrokerEpoch::NONE),
     }
 }

@@ -17,7 +17,7 @@ use super::membership::Cluster;
 use crate::replication::throttling::is_copy;
 use crate::shard::calls::RemoteReadsFail;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::{Availability, CheckpointOffsets, PartitionKey};
+use crate::storage::{Availability, CheckpointOffsets, DiskId, PartitionKey};
 
 /// Sends reports until the node stops.
 pub(super) async fn send<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S>>) {
@@ -25,7 +25,7 @@ pub(super) async fn send<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S
     let channel = ControllerChannel::new(&shard.sys, node, &quorum.leader, &shard.settings.access.controllers);
     let mut of_disks = DiskBalance::default();
     let publish =
-        |progress| *shard.catalog().start.plan_progress.lock().unwrap_or_else(PoisonError::into_inner) = progress;
+        |progress| *shard.node().control.plan_progress.lock().unwrap_or_else(PoisonError::into_inner) = progress;
     while !shard.stopping.get() {
         let published = quorum.published.next();
         let image = quorum.committed();
@@ -43,7 +43,7 @@ pub(super) async fn send<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S
             let sizes = logs.iter().filter_map(|log| Some((key(log)?, log.bytes))).collect();
             let refused =
                 logs.iter().filter(|log| log.availability == Availability::Refused).filter_map(key).collect_set();
-            let id_of = |index: usize| shard.catalog().start.directories.0[index].id;
+            let id_of = |index: usize| shard.directories()[DiskId::at(index)].id;
             let directories = arrivals::rooms(&disks).map(|(index, bytes)| (id_of(index), bytes)).collect();
             of_disks.advance(&shard, &image, disks, logs).await;
             let load = Load {
@@ -85,6 +85,6 @@ async fn is_remote_failing<S: ShardSys>(shard: &Shard<S>) -> bool {
 fn is_paused_copy<S: ShardSys>(shard: &Shard<S>, log: &CheckpointOffsets) -> bool {
     let (catalog, node) = (shard.catalog(), shard.settings.config.node_id);
     let is_copied = |topic| is_copy(&catalog, PartitionKey { topic, index: log.index }, node);
-    catalog.start.directories.0.get(log.directory).is_some_and(|directory| directory.pauses_copies())
+    shard.directories().get(log.directory).is_some_and(|directory| directory.pauses_copies())
         && catalog.image.topic_id(&log.topic).is_some_and(is_copied)
 }

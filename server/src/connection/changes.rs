@@ -37,7 +37,7 @@ async fn serve_change<S: ShardSys>(
     subject: Subject,
 ) -> Response<S::File> {
     let shard = &services.shard;
-    let order = Arc::clone(&shard.catalog().start.change_order);
+    let order = Arc::clone(&shard.node().change_order);
     let change = Change {
         subject: subject.hash,
         time: request.peer.send_time(),

@@ -107,13 +107,13 @@ impl<S: ShardSys> Coordination<S> {
         log.check_leads().map_err(|error| error.code)?;
         // With transaction version 2, the producer's epoch fences a late marker.
         let sent = times.of_coordinator.filter(|_| !item.raises_epoch);
-        if sent.is_some_and(|sent| !log.markers.admit(sent.opened_at, sent.sent_after, log.led_since.get().0)) {
+        if sent.is_some_and(|sent| !log.markers.admit(sent.opened_at, sent.sent_after, log.led_since().at)) {
             // Kafka's coordinators retry after this code too.
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         let repeated = log.markers.find(&item);
         if repeated.is_some() {
-            log.machine.borrow_mut().end_verification(item.producer, item.epoch);
+            log.end_verification(item.producer, item.epoch);
         }
         let marker = repeated.unwrap_or_else(|| {
             let written = self.write_marker(item);

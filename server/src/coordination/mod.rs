@@ -338,7 +338,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
                 return;
             }
         }
-        let mut loader = M::loader(settings, self.log.machine.borrow().leader_epoch());
+        let mut loader = M::loader(settings, self.log.machine().leader_epoch());
         let loaded = self.load(&mut loader).await;
         let (mut machine, report, effects) = M::finish(loader, self.now());
         if !matches!(*self.stage.borrow(), Stage::Loading) {
@@ -353,7 +353,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
                     machine.set_settings(settings);
                 }
                 if let Some(coordination) = self.coordination.upgrade() {
-                    coordination.shard.catalog().start.change_order.note_absence(self.sys.now());
+                    coordination.shard.node().change_order.note_absence(self.sys.now());
                 }
                 *self.stage.borrow_mut() = Stage::Serving(Box::new(machine));
                 self.perform(effects);
@@ -373,7 +373,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
     /// The time until the next check, if the log cannot be loaded yet.
     fn pause_before_load_ms(&self) -> Option<u64> {
         let coordination = self.coordination.upgrade()?;
-        if !coordination.shard.catalog().start.is_relocated() {
+        if !coordination.shard.node().is_relocated() {
             return Some(RELOCATION_CHECK_INTERVAL_MS);
         }
         // The load ends at the high watermark, which must first cover all that the last coordinator acknowledged.
@@ -382,8 +382,8 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
 
     /// Replays the log up to the high watermark, including markers that are appended meanwhile.
     async fn load(&self, loader: &mut M::Loader) -> io::Result<()> {
-        let mut offset = self.log.machine.borrow().log_start();
-        while offset < self.log.machine.borrow().high_watermark() {
+        let mut offset = self.log.machine().log_start();
+        while offset < self.log.machine().high_watermark() {
             let wanted = Wanted {
                 offset,
                 bytes_max: i32::try_from(COORDINATOR_LOAD_BYTES).unwrap_or(i32::MAX),
@@ -406,7 +406,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
             // Compaction has removed the remaining records below the high watermark.
             let Some(range) = found.range else { break };
             let len = usize::try_from(range.whole_bytes).map_err(io::Error::other)?;
-            let mut bytes = self.sys.read_at(&range.file, range.position, len).await?;
+            let mut bytes = self.log.read(&range.batches, len).await?;
             let before = offset;
             while !bytes.is_empty() {
                 let batch = Batch::split_readable(&mut bytes).map_err(io::Error::other)?;
@@ -414,7 +414,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
                     batch.verify().map_err(io::Error::other)?;
                     M::load(&self.sys, loader, &batch).await?;
                     offset = batch.header().last_offset().plus(1);
-                    let is_unsynced = offset > self.log.machine.borrow().durable();
+                    let is_unsynced = offset > self.log.machine().durable();
                     if is_unsynced && self.needs_sync(&batch) {
                         self.sync_written().await.map_err(|code| io::Error::other(format!("{code}")))?;
                     }
@@ -631,8 +631,8 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
     }
 
     async fn sync_written(&self) -> Result<(), ErrorCode> {
-        let end = self.log.machine.borrow().written();
-        if self.log.writer.sync_below(end).await { Ok(()) } else { Err(ErrorCode::KAFKA_STORAGE_ERROR) }
+        let end = self.log.machine().written();
+        if self.log.local.sync_below(end).await { Ok(()) } else { Err(ErrorCode::KAFKA_STORAGE_ERROR) }
     }
 
     fn deadline(&self) -> Option<Monotonic> {

@@ -83,7 +83,7 @@ impl<S: ShardSys> ProducerIds<S> {
         if !is_low || self.fetching_since.get().is_some() || self.shard.stopping.get() {
             return;
         }
-        if self.shard.sys.now() < self.retry_at.get() && self.shard.catalog().start.directories.metadata().is_full() {
+        if self.shard.sys.now() < self.retry_at.get() && self.shard.directories().metadata().is_full() {
             return;
         }
         self.fetching_since.set(Some(self.shard.sys.now()));

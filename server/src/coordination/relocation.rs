@@ -69,7 +69,7 @@ async fn mend<S: ShardSys>(shard: &Rc<Shard<S>>, run: &RunFile) -> io::Result<()
     relocate(shard).await?;
     let run = RunFile { is_relocated: true, ..run.clone() };
     run.write(&shard.sys, &shard.settings.data_directory).await?;
-    shard.catalog().start.relocated.store(true, Ordering::Release);
+    shard.node().relocated.store(true, Ordering::Release);
     Ok(())
 }
 
@@ -226,7 +226,7 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
             }
             let Some(range) = found.range else { break };
             let len = usize::try_from(range.whole_bytes).map_err(io::Error::other)?;
-            let mut bytes = sys.read_at(&range.file, range.position, len).await?;
+            let mut bytes = self.shard.storage.read(&range.batches, len).await?;
             let before = offset;
             while !bytes.is_empty() {
                 sys.pace().await;

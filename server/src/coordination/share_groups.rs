@@ -49,7 +49,7 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
         self.caught_up().await;
         // A group that loses the record of the results initializes its partitions again, which erases their progress.
         let deadline = self.sys.now().plus_ms(COORDINATOR_TIMEOUT_MS);
-        first_of(self.log.appends_drained(), self.sys.sleep_until(deadline)).await;
+        first_of(self.log.local.appends_drained(), self.sys.sleep_until(deadline)).await;
         self.log.sync_if_alone().await;
     }
 }

@@ -18,6 +18,7 @@ use corelane_core::record::{Batch, Codec};
 use super::{Coordination, Coordinator, Machine, Step};
 use crate::catalog::Topic;
 use crate::shard::ShardSys;
+use crate::storage::retention;
 use crate::sys::Class;
 
 impl<S: ShardSys> Machine<S> for ShareCoordinator {
@@ -96,15 +97,15 @@ impl<S: ShardSys> Machine<S> for ShareCoordinator {
     }
 
     fn perform(coordinator: &Rc<Coordinator<S, Self>>, prune: Prune) {
-        if prune.start <= coordinator.log.machine.borrow().log_start() {
+        if prune.start <= coordinator.log.machine().log_start() {
             return;
         }
         let this = Rc::clone(coordinator);
         coordinator.sys.spawn_as(Class::Background, "prune share state", async move {
             // Order: otherwise a power loss could take a snapshot whose predecessor is deleted already.
-            let is_synced = this.log.writer.sync_below(prune.replaced_by).await;
+            let is_synced = this.log.local.sync_below(prune.replaced_by).await;
             if is_synced && this.is_serving() {
-                this.log.raise_log_start(prune.start);
+                retention::raise_log_start(&this.log, prune.start);
             }
         });
     }

@@ -165,17 +165,17 @@ impl<S: ShardSys> DeadLetters<S> {
     ) -> Result<Source, Failure> {
         let not_yet = |code: ErrorCode| Failure::Unread(code.name().to_owned());
         let log = self.shard.partitions.served(source).map_err(not_yet)?;
-        let log_start = log.machine.borrow().log_start();
+        let log_start = log.machine().log_start();
         let offset = log_start.max(*span.start());
         // The high watermark of a new leader may lag behind records that were delivered.
-        if (log.machine.borrow().high_watermark()..log.machine.borrow().log_end()).contains(&offset) {
+        if (log.machine().high_watermark()..log.machine().log_end()).contains(&offset) {
             return Err(not_yet(ErrorCode::OFFSET_NOT_AVAILABLE));
         }
         let bytes = ((*span.end() - *span.start()).unsigned_abs() + 1).saturating_mul(USUAL_RECORD_BYTES);
         let bytes_max = usize::try_from(bytes).unwrap_or(usize::MAX).min(DEAD_LETTER_BATCH_BYTES);
-        let read = if log.machine.borrow().is_remote(offset) {
+        let read = if log.machine().is_remote(offset) {
             let patient_until = self.shard.sys.now().plus_ms(REMOTE_DEAD_LETTER_WAIT_MS);
-            match log.read_remote(offset, bytes_max, patient_until).await {
+            match log.remote_reader().read(offset, bytes_max, patient_until).await {
                 // The letter waits for the store, however long that takes.
                 Err(failure) if !failure.is_lasting() => return Err(Failure::Unread(failure.to_string())),
                 read => read.map_err(|failure| Failure::Unread(failure.to_string())),
@@ -212,7 +212,7 @@ impl<S: ShardSys> DeadLetters<S> {
             None => Err(Failure::Unread(found.error.name().to_owned())),
             Some(range) => {
                 let len = usize::try_from(range.whole_bytes).unwrap_or_default();
-                match self.shard.sys.read_at(&range.file, range.position, len).await {
+                match self.shard.storage.read(&range.batches, len).await {
                     Ok(batches) if batches.len() == len => Ok(batches),
                     Ok(_) => Err(Failure::Unread("the segment file is too short".to_owned())),
                     Err(error) => Err(Failure::Unread(error.to_string())),

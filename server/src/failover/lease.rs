@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use corelane_core::base::Monotonic;
 use corelane_core::limits::{LEASE_RETURN_MS, SILENCE_MS_MIN};
 
-use crate::catalog::StartFacts;
+use crate::shard::node_shared::LeaseState;
 
 /// The control thread's side.
 #[derive(Default)]
@@ -22,20 +22,20 @@ pub(super) struct Lease {
 
 impl Lease {
     /// The active controller has answered a heartbeat, and has not fenced this broker.
-    pub(super) fn renew(&self, shared: &StartFacts, end: Monotonic, now: Monotonic) {
+    pub(super) fn renew(&self, shared: &LeaseState, end: Monotonic, now: Monotonic) {
         if self.end.replace(Some(end)).is_some_and(|last| last < now) {
             self.counts_from.set(now.plus_ms(LEASE_RETURN_MS));
         }
         if now >= self.counts_from.get() {
-            shared.lease_end_ns.store(end.0, Ordering::Relaxed);
-            shared.has_lost_lease_in_pause.store(false, Ordering::Relaxed);
+            shared.end_ns.store(end.0, Ordering::Relaxed);
+            shared.is_lost_in_pause.store(false, Ordering::Relaxed);
         }
     }
 
     /// A pause changes nothing for a broker that has long been without a controller.
-    pub(super) fn note_pause(&self, shared: &StartFacts, begun: Monotonic) {
+    pub(super) fn note_pause(&self, shared: &LeaseState, begun: Monotonic) {
         if self.end.get().is_some_and(|end| begun < end.plus_ms(SILENCE_MS_MIN)) {
-            shared.has_lost_lease_in_pause.store(true, Ordering::Relaxed);
+            shared.is_lost_in_pause.store(true, Ordering::Relaxed);
         }
     }
 }

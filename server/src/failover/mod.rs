@@ -111,7 +111,7 @@ impl<S: ShardSys> Failover<S> {
         let limit_ms =
             if self.has_fast_leader() { self.detector.borrow().silence_ms() } else { self.shard.settings.session_ms() };
         // The controller may be in this process, and notice only at its next record that it is cut off.
-        self.lease.renew(&self.shard.catalog().start, sent_at.plus_ms(limit_ms / 2), self.shard.sys.now());
+        self.lease.renew(&self.shard.node().lease, sent_at.plus_ms(limit_ms / 2), self.shard.sys.now());
     }
 
     fn check_leader(&self) {

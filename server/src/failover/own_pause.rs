@@ -7,7 +7,6 @@
 //! clock, and the shards compare it with theirs.
 
 use std::cell::Cell;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use corelane_core::base::Monotonic;
@@ -22,7 +21,7 @@ const NO_DEADLINE: u64 = 0;
 
 /// The deadline, if it has passed.
 fn missed_deadline<S: ShardSys>(shard: &Shard<S>, now: Monotonic) -> Option<u64> {
-    Some(shard.catalog().start.pause_deadline_ns.load(Ordering::Relaxed)).filter(|ns| *ns != NO_DEADLINE && now.0 > *ns)
+    Some(shard.node().lease.pause_deadline_ns.load(Ordering::Relaxed)).filter(|ns| *ns != NO_DEADLINE && now.0 > *ns)
 }
 
 /// The control thread's side.
@@ -39,12 +38,12 @@ impl PauseDetector {
 
     /// Moves the deadline on. After a pause it first waits until the shards know that this broker is fenced.
     pub(super) fn tick<S: ShardSys>(&mut self, shard: &Shard<S>, quorum: &Quorum<S>, lease: &Lease, is_on: bool) {
-        let (now, start) = (shard.sys.now(), Arc::clone(&shard.catalog().start));
+        let now = shard.sys.now();
         if let Some(deadline) = missed_deadline(shard, now) {
             if self.noticed_at.is_none() {
                 let pause_ms = self.pause_ms + now.since_ns(Monotonic(deadline)) / 1_000_000;
                 tracing::warn!(pause_ms, "this node did not run for a while; others may have taken its partitions");
-                lease.note_pause(&start, Monotonic(deadline.saturating_sub(self.pause_ms * 1_000_000)));
+                lease.note_pause(&shard.node().lease, Monotonic(deadline.saturating_sub(self.pause_ms * 1_000_000)));
             }
             let serves = quorum.published_image().broker(shard.settings.config.node_id).is_some_and(|it| !it.fenced);
             if serves && now < self.noticed_at.get_or_insert(now).plus_ms(FAILOVER_HOLD_MS_MAX) {
@@ -53,7 +52,7 @@ impl PauseDetector {
         }
         self.noticed_at = None;
         let deadline = if is_on { now.plus_ms(self.pause_ms).0 } else { NO_DEADLINE };
-        start.pause_deadline_ns.store(deadline, Ordering::Relaxed);
+        shard.node().lease.pause_deadline_ns.store(deadline, Ordering::Relaxed);
     }
 }
 

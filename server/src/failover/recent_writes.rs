@@ -138,8 +138,8 @@ impl RecentWrites {
         let log = shard.partitions.get(key).filter(|log| log.check_leads().is_ok());
         entry.stage = match (entry.stage, log) {
             (Stage::Written, _) => Stage::Idle,
-            (Stage::Idle, Some(log)) => Stage::Replicating(log.machine.borrow().log_end()),
-            (Stage::Replicating(end), Some(log)) if log.machine.borrow().high_watermark() < end => return false,
+            (Stage::Idle, Some(log)) => Stage::Replicating(log.machine().log_end()),
+            (Stage::Replicating(end), Some(log)) if log.machine().high_watermark() < end => return false,
             _ => return entries.remove(&key).is_some(),
         };
         false

@@ -20,7 +20,7 @@ use crate::sys::Sys;
 
 /// Deletes the partitions of the `removed` topics in all data directories, and renames the stray ones.
 pub(crate) async fn prepare_directories<S: ShardSys>(shard: &Shard<S>, catalog: &Catalog, removed: &BTreeSet<TopicId>) {
-    for root in catalog.start.directories.online().map(|(_, directory)| &directory.path) {
+    for root in shard.directories().online().map(|(_, directory)| &directory.path) {
         if let Err(error) = remove_topics(&shard.sys, root, removed).await {
             tracing::warn!(directory = %root.display(), %error, "files of a deleted topic could not be removed");
         }
@@ -73,8 +73,7 @@ pub(super) async fn put_aside<S: Sys>(
 
 /// Removes the record of a clean stop from all data directories, before anything is written to their logs.
 pub(crate) async fn forget_clean_stop<S: ShardSys>(shard: &Shard<S>) -> Result<(), StartError> {
-    let catalog = shard.catalog();
-    for (_, directory) in catalog.start.directories.online() {
+    for (_, directory) in shard.directories().online() {
         let root = &directory.path;
         let removed = match shard.sys.remove_file(root.join(CLEAN_SHUTDOWN)).await {
             Ok(()) => shard.sys.sync_directory(root.to_owned()).await,

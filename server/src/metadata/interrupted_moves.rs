@@ -12,20 +12,22 @@ use corelane_core::log::partition_metadata::PartitionMetadata;
 
 use super::first_publication::put_aside;
 use crate::catalog::{Catalog, Topic};
-use crate::storage::{Location, LogDirectory, MoveFolder, PARTITION_METADATA, PartitionKey, has_log, rename_folder};
+use crate::storage::{
+    DiskId, Location, LogDirectory, MoveFolder, NodeStorage, PARTITION_METADATA, PartitionKey, has_log, rename_folder,
+};
 use crate::sys::Sys;
 
-/// The folders that the moves of one log have left, with the indexes of their data directories.
+/// The folders that the moves of one log have left, with their data directories.
 struct Leftovers<'a> {
     key: PartitionKey,
     topic: &'a Topic,
-    folders: Vec<(usize, &'a MoveFolder)>,
+    folders: Vec<(DiskId, &'a MoveFolder)>,
 }
 
 /// Leaves each log with only its live folder, or gives it a location that refuses it.
-pub(super) async fn settle<S: Sys>(sys: &S, catalog: &Catalog, removed: &BTreeSet<TopicId>) {
+pub(super) async fn settle<S: Sys>(sys: &S, storage: &NodeStorage, catalog: &Catalog, removed: &BTreeSet<TopicId>) {
     let mut logs: Vec<Leftovers<'_>> = Vec::new();
-    for (index, directory) in catalog.start.directories.online() {
+    for (index, directory) in storage.directories.online() {
         for folder in &directory.move_folders {
             let Some((key, topic)) = identify(sys, catalog, removed, folder).await else { continue };
             match logs.iter_mut().find(|log| log.key == key) {
@@ -35,9 +37,9 @@ pub(super) async fn settle<S: Sys>(sys: &S, catalog: &Catalog, removed: &BTreeSe
         }
     }
     for log in logs {
-        match log.find_live(sys, catalog).await {
-            Ok(live) => log.delete(sys, catalog, live).await,
-            Err(error) => log.refuse(catalog, &error),
+        match log.find_live(sys, storage).await {
+            Ok(live) => log.delete(sys, storage, live).await,
+            Err(error) => log.refuse(storage, &error),
         }
     }
 }
@@ -84,11 +86,11 @@ impl Leftovers<'_> {
     }
 
     /// Returns the folder that has all records. A copy becomes that one if its move was committed.
-    async fn find_live<S: Sys>(&self, sys: &S, catalog: &Catalog) -> io::Result<PathBuf> {
+    async fn find_live<S: Sys>(&self, sys: &S, storage: &NodeStorage) -> io::Result<PathBuf> {
         let name = self.topic.partition_name(self.key.index);
         let mut found = Vec::new();
         let mut without_segments = None;
-        for (_, directory) in catalog.start.directories.online() {
+        for (_, directory) in storage.directories.online() {
             // Order: after a kill, a loss of power could still undo the renames that this decision rests on.
             sys.sync_directory(directory.path.clone()).await?;
             let folder = directory.path.join(&name);
@@ -99,7 +101,7 @@ impl Leftovers<'_> {
             }
         }
         // A crash can take the only segment of a source that is new, or is being truncated.
-        let are_all_online = !catalog.start.directories.0.iter().any(LogDirectory::is_offline);
+        let are_all_online = !storage.directories.all().iter().any(LogDirectory::is_offline);
         let is_committed = |copy: &&MoveFolder| copy.is_copy() && self.retired().any(|it| it.id() == copy.id());
         let committed = self.folders.iter().map(|(_, folder)| *folder).find(is_committed);
         // After its move, only a follower loses all segments that way.
@@ -129,11 +131,11 @@ impl Leftovers<'_> {
         Ok(live)
     }
 
-    async fn delete<S: Sys>(&self, sys: &S, catalog: &Catalog, live: PathBuf) {
+    async fn delete<S: Sys>(&self, sys: &S, storage: &NodeStorage, live: PathBuf) {
         tracing::info!(folder = %live.display(), "a move between data directories was interrupted; this is the log");
         for (index, folder) in &self.folders {
             if folder.is_copy() {
-                catalog.start.log_moves.note_interrupted(self.key, *index);
+                storage.moves.note_interrupted(self.key, *index);
                 warn_if_left(folder, folder.delete(sys).await);
             } else if has_log(sys, &live, self.key).await.unwrap_or(false) {
                 warn_if_left(folder, folder.delete_with_mark(sys, &live).await);
@@ -144,7 +146,7 @@ impl Leftovers<'_> {
         }
     }
 
-    fn refuse(&self, catalog: &Catalog, error: &io::Error) {
+    fn refuse(&self, storage: &NodeStorage, error: &io::Error) {
         let folders = Vec::from_iter(self.folders.iter().map(|(_, folder)| folder.path().display().to_string()));
         let refusal = format!(
             "an interrupted move between data directories has left {}, which may lack records, and {error}. Bring back \
@@ -155,12 +157,12 @@ impl Leftovers<'_> {
         );
         let first = self.folders[0].0;
         // The directory that has the log in the end needs its offsets.
-        for (index, directory) in catalog.start.directories.online() {
+        for (index, directory) in storage.directories.online() {
             if index != first && directory.checkpoints.has(&self.topic.image.name, self.key.index) {
                 directory.shared.duplicates.add((self.topic.image.name.to_string(), self.key.index));
             }
         }
         let location = Location { directory: Some(first), is_of_start: true, refusal: Some(refusal) };
-        catalog.start.log_locations.set(self.key, location);
+        storage.locations.set(self.key, location);
     }
 }

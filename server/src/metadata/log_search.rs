@@ -14,43 +14,42 @@ use corelane_core::metadata::{Partition, directory};
 
 use crate::catalog::{Catalog, Topic};
 use crate::shard::{Shard, ShardSys};
-use crate::storage::{Location, PartitionKey, has_log};
+use crate::storage::{DiskId, Location, PartitionKey, has_log};
 
 struct Search<'a, S: ShardSys> {
     shard: &'a Shard<S>,
-    catalog: &'a Catalog,
-    /// The names in each data directory that could be read, with its index.
-    listings: Vec<(usize, BTreeSet<String>)>,
+    /// The names in each data directory that could be read.
+    listings: Vec<(DiskId, BTreeSet<String>)>,
     /// The first data directory that could not.
-    unreadable: Option<usize>,
+    unreadable: Option<DiskId>,
 }
 
 /// Sets the location of every log of the first catalog.
 pub(super) async fn locate_logs<S: ShardSys>(shard: &Shard<S>, catalog: &Catalog) {
-    let has_choice = catalog.start.directories.of_partitions().count() > 1;
-    let search = if has_choice { Some(Search::begin(shard, catalog).await) } else { None };
+    let has_choice = shard.directories().of_partitions().count() > 1;
+    let search = if has_choice { Some(Search::begin(shard).await) } else { None };
     for topic in catalog.topics() {
         for (index, partition) in topic.image.partitions() {
             let key = PartitionKey { topic: topic.image.id, index };
             // An interrupted move may have refused the log.
-            if !catalog.holds(key) || catalog.start.log_locations.get(key).refusal.is_some() {
+            if !catalog.holds(key) || shard.node().storage.locations.get(key).refusal.is_some() {
                 continue;
             }
             let (directory, refusal) = match &search {
                 Some(search) => search.locate(topic, key, partition).await,
                 None => (None, None),
             };
-            catalog.start.log_locations.set(key, Location { directory, is_of_start: true, refusal });
+            shard.node().storage.locations.set(key, Location { directory, is_of_start: true, refusal });
         }
     }
 }
 
 impl<'a, S: ShardSys> Search<'a, S> {
-    async fn begin(shard: &'a Shard<S>, catalog: &'a Catalog) -> Self {
-        let mut search = Self { shard, catalog, listings: Vec::new(), unreadable: None };
-        for (index, directory) in catalog.start.directories.of_partitions() {
+    async fn begin(shard: &'a Shard<S>) -> Self {
+        let mut search = Self { shard, listings: Vec::new(), unreadable: None };
+        for (index, directory) in shard.directories().of_partitions() {
             if !directory.is_offline() {
-                match shard.open_files.retry(&shard.sys, || shard.sys.list(directory.path.clone())).await {
+                match shard.storage.open_files.retry(&shard.sys, || shard.sys.list(directory.path.clone())).await {
                     Ok(entries) => search.listings.push((index, entries.into_iter().map(|it| it.name).collect_set())),
                     Err(error) => directory.take_offline(&error),
                 }
@@ -63,8 +62,13 @@ impl<'a, S: ShardSys> Search<'a, S> {
     }
 
     /// Returns the data directory of a log, and the reason to refuse it.
-    async fn locate(&self, topic: &Topic, key: PartitionKey, partition: &Partition) -> (Option<usize>, Option<String>) {
-        let directories = &self.catalog.start.directories.0;
+    async fn locate(
+        &self,
+        topic: &Topic,
+        key: PartitionKey,
+        partition: &Partition,
+    ) -> (Option<DiskId>, Option<String>) {
+        let directories = self.shard.directories();
         let name = topic.partition_name(key.index);
         let copies = self.copies(&name, key).await;
         match (copies.as_slice(), self.unreadable) {
@@ -94,15 +98,15 @@ impl<'a, S: ShardSys> Search<'a, S> {
     }
 
     /// The data directories that have the log. A folder without segments, or of a deleted topic, is no copy.
-    async fn copies(&self, name: &str, key: PartitionKey) -> Vec<usize> {
+    async fn copies(&self, name: &str, key: PartitionKey) -> Vec<DiskId> {
         let listed = self.listings.iter().filter(|(_, names)| names.contains(name));
-        let listed: Vec<usize> = listed.map(|(index, _)| *index).collect();
+        let listed: Vec<DiskId> = listed.map(|(index, _)| *index).collect();
         if listed.len() == 1 && self.unreadable.is_none() {
             return listed;
         }
         let mut copies = Vec::new();
         for index in listed {
-            let root = &self.catalog.start.directories.0[index].path;
+            let root = &self.shard.directories()[index].path;
             if has_log(&self.shard.sys, &root.join(name), key).await.unwrap_or(true) {
                 copies.push(index);
             } else {
@@ -116,7 +120,7 @@ impl<'a, S: ShardSys> Search<'a, S> {
     /// Whether the replica was assigned while the node was away, so that nobody counts on its records.
     fn is_new(&self, partition: &Partition) -> bool {
         let node = self.shard.settings.config.node_id;
-        let is_placeable = |id| id == directory::UNASSIGNED || self.catalog.start.directories.ids().contains(&id);
+        let is_placeable = |id| id == directory::UNASSIGNED || self.shard.directories().ids().contains(&id);
         partition.replicas.len() > 1
             && !partition.counts_on(node)
             && partition.assigned_directory(node).is_some_and(is_placeable)

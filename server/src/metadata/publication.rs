@@ -26,7 +26,7 @@ pub(crate) async fn next_catalog<S: ShardSys>(
     // A node that is no broker may have the partitions of an earlier role, which a later one needs again.
     if is_start && shard.settings.config.is_broker {
         first_publication::prepare_directories(shard, &catalog, &delta.removed).await;
-        Box::pin(interrupted_moves::settle(&shard.sys, &catalog, &delta.removed)).await;
+        Box::pin(interrupted_moves::settle(&shard.sys, &shard.node().storage, &catalog, &delta.removed)).await;
         log_search::locate_logs(shard, &catalog).await;
     }
     if delta.configs.contains(&broker_resource(shard.settings.config.node_id.to_string())) {

@@ -35,7 +35,7 @@ use corelane_core::metadata::{
 use corelane_core::protocol::ErrorCode;
 
 use super::segments::{base_of, remove_before_gap, tail_start};
-use crate::storage::PartitionLog;
+use crate::storage::{PartitionLog, retention};
 use crate::sys::{OpenMode, Sys};
 use crate::task_sync::Signal;
 
@@ -219,17 +219,16 @@ impl Snapshots {
     async fn clean<S: Sys>(&self, log: &Rc<PartitionLog<S>>) -> io::Result<()> {
         let snapshots = self.files();
         let segments: Vec<SnapshottedSegment> = log
-            .machine
-            .borrow()
+            .machine()
             .segments()
             .iter()
             .map(|segment| SnapshottedSegment { base: segment.base, bytes: segment.bytes })
             .collect();
         if let Some(start) = self.rules.log_start(&snapshots, &segments, log.sys.wall()) {
-            log.advance_log_start(start).await?;
+            retention::advance_log_start(log, start).await?;
         }
         // This includes snapshots that an earlier attempt left behind.
-        let start = log.machine.borrow().log_start();
+        let start = log.machine().log_start();
         let newest = self.files.borrow().last_key_value().map(|(id, _)| *id);
         let old: Vec<_> =
             self.files.borrow().keys().copied().filter(|id| id.0 < start && Some(*id) != newest).collect();

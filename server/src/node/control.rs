@@ -57,7 +57,7 @@ pub(super) async fn join<S: ShardSys>(
     }
     if config.is_broker {
         cluster::join(shard, Rc::clone(&control.cluster), meta, cleanly_stopped).await?;
-        let shortened = Arc::clone(&shard.catalog().start.shortened_logs);
+        let shortened = Arc::clone(&shard.node().logs.shortened);
         // Every other start has begun new leader epochs.
         let keeps_epochs = cleanly_stopped.is_some() && shard.decides_alone() && shard.catalog().is_only_broker();
         if keeps_epochs && shortened.changes() > 0 {
@@ -114,7 +114,7 @@ async fn activate_when_elected<S: ShardSys>(connections: Rc<Connections<S>>, inc
         match Controller::activate(shard, quorum, &control.failover, &incarnation, earlier).await {
             Ok(controller) => {
                 controller.start_fencing();
-                shard.catalog().start.change_order.note_absence(shard.sys.now());
+                shard.node().change_order.note_absence(shard.sys.now());
                 control.controller.replace(Some(controller));
             }
             Err(ChangeError::NotController) => {}
@@ -170,7 +170,7 @@ async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
         connections.close_idle_and_slow();
         shard.report_file_shortage();
         if takes_members {
-            control.cluster.check_directories(&shard.catalog().start.directories);
+            control.cluster.check_directories(shard.directories());
         }
     }
 }

@@ -42,7 +42,7 @@ pub(super) struct AcquiredDirectory<S: ShardSys> {
 }
 
 impl<S: ShardSys> AcquiredDirectory<S> {
-    /// Builds the directory's entry for the catalog, and moves the checkpoints into it.
+    /// Builds the directory's entry for the shards, and moves the checkpoints into it.
     fn take_directory(&mut self, settings: &Settings) -> LogDirectory {
         LogDirectory {
             path: self.path.clone(),
@@ -77,7 +77,7 @@ pub(super) async fn acquire_all<S: ShardSys>(
 ) -> Result<(AcquiredDirectory<S>, Vec<AcquiredDirectory<S>>, LogDirectories), StartError> {
     let first = acquire(shard, &shard.settings.data_directory).await;
     let mut first = first.map_err(|(AcquireError::Refused(error) | AcquireError::Failed(error))| error)?;
-    let mut directories = LogDirectories(vec![first.take_directory(&shard.settings)]);
+    let mut directories = vec![first.take_directory(&shard.settings)];
     let mut others = Vec::new();
     let mut failure = None;
     for path in shard.settings.directories().skip(1) {
@@ -88,16 +88,17 @@ pub(super) async fn acquire_all<S: ShardSys>(
         match acquired {
             Ok(mut one) => {
                 check_same_node(&first, &others, &one)?;
-                directories.0.push(one.take_directory(&shard.settings));
+                directories.push(one.take_directory(&shard.settings));
                 others.push(one);
             }
             Err(AcquireError::Failed(error)) => {
-                directories.0.push(offline_directory(path, &error));
+                directories.push(offline_directory(path, &error));
                 failure = Some(error);
             }
             Err(AcquireError::Refused(error)) => return Err(error),
         }
     }
+    let directories = LogDirectories::new(directories);
     let agree = failure.is_none() && others.iter().all(|one| one.cleanly_stopped == first.cleanly_stopped);
     if !agree || (first.cleanly_stopped.is_some() && lacks_folder(shard, &directories).await) {
         first.cleanly_stopped = None;
@@ -106,15 +107,7 @@ pub(super) async fn acquire_all<S: ShardSys>(
 }
 
 fn offline_directory(path: &Path, error: &StartError) -> LogDirectory {
-    let directory = LogDirectory {
-        path: path.to_owned(),
-        id: Uuid::ZERO,
-        checkpoints: Checkpoints::default(),
-        has_partitions: true,
-        uses_journal: false,
-        move_folders: Vec::new(),
-        shared: Arc::default(),
-    };
+    let directory = LogDirectory::unread(path);
     directory.take_offline(error);
     directory
 }
@@ -123,10 +116,10 @@ fn offline_directory(path: &Path, error: &StartError) -> LogDirectory {
 /// the eligible leader replicas only for an unclean stop.
 async fn lacks_folder<S: ShardSys>(shard: &Shard<S>, directories: &LogDirectories) -> bool {
     let mut folders = BTreeSet::new();
-    for directory in &directories.0 {
+    for directory in directories.all() {
         folders.extend(shard.sys.list(directory.path.clone()).await.into_iter().flatten().map(|entry| entry.name));
     }
-    let mut entries = directories.0.iter().flat_map(|directory| directory.checkpoints.entries());
+    let mut entries = directories.all().iter().flat_map(|directory| directory.checkpoints.entries());
     entries.any(|((topic, index), offset)| {
         offset > Offset(0)
             && topic != METADATA_TOPIC_NAME
@@ -285,7 +278,7 @@ fn shows_use(entry: &DirectoryEntry) -> bool {
 pub(super) async fn note_recovered<S: ShardSys>(shard: &Shard<S>, root: &Path, run: &mut RunFile) -> io::Result<()> {
     let logs = shard.checkpoint_offsets(shard.all_shards()).await;
     let catalog = shard.catalog();
-    let directories = &catalog.start.directories;
+    let directories = shard.directories();
     let Some((index, _)) = directories.online().find(|(_, directory)| directory.path == root) else { return Ok(()) };
     let are_open = directories.logs_in(index, &logs).iter().all(|log| log.availability == Availability::Open);
     if !are_open || logs.len() < catalog.held_partitions() {

@@ -8,20 +8,18 @@ use corelane_core::config::FLOOR_SETTING;
 use corelane_core::limits::{HOUSEKEEPING_INTERVAL_MS, RESUME_INTERVAL_MS};
 
 use crate::shard::{Shard, ShardSys};
-use crate::storage::{LogDirectory, reserve_file};
+use crate::storage::{DiskId, LogDirectory, reserve_file};
 
 /// Fills the reserve files. Each directory then gets its own task, so that a disk that hangs delays no other.
 pub(super) async fn reserve_and_watch<S: ShardSys>(shard: &Rc<Shard<S>>) {
-    let start = Arc::clone(&shard.catalog().start);
-    for (index, _) in start.directories.online() {
+    for (index, _) in shard.directories().online() {
         check(shard, index, true).await;
         shard.sys.spawn("disk space", watch(Rc::clone(shard), index));
     }
 }
 
-async fn watch<S: ShardSys>(shard: Rc<Shard<S>>, index: usize) {
-    let start = Arc::clone(&shard.catalog().start);
-    let directory = &start.directories.0[index];
+async fn watch<S: ShardSys>(shard: Rc<Shard<S>>, index: DiskId) {
+    let directory = &shard.directories()[index];
     let mut is_logged_below = false;
     loop {
         if directory.is_below_floor() != is_logged_below {
@@ -52,9 +50,9 @@ fn log_floor(directory: &LogDirectory, is_below: bool) {
     }
 }
 
-async fn check<S: ShardSys>(shard: &Shard<S>, index: usize, may_have_holes: bool) {
+async fn check<S: ShardSys>(shard: &Shard<S>, index: DiskId, may_have_holes: bool) {
     let start = Arc::clone(&shard.catalog().start);
-    let directory = &start.directories.0[index];
+    let directory = &shard.directories()[index];
     // Order: the measurement may miss the appends that are counted from now on.
     let counted_bytes = directory.shared.floor.counted_bytes();
     let Ok(space) = shard.sys.disk_space(directory.path.clone()).await else { return };
@@ -64,7 +62,7 @@ async fn check<S: ShardSys>(shard: &Shard<S>, index: usize, may_have_holes: bool
         directory.shared.floor.measured(floor_bytes, space.usable_bytes, counted_bytes);
     }
     // This shard stands for all, because a count in the metadata would walk over the whole cluster.
-    let partitions = (shard.directories[index].logs() + 1) * usize::from(shard.sys.shards());
+    let partitions = (shard.storage.disk(index).logs() + 1) * usize::from(shard.sys.shards());
     // Those that were placed by load may all lie on other shards.
     let partitions = partitions + start.recorded_loads.len();
     let fills_holes = may_have_holes && !space.is_full();

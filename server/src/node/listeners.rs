@@ -168,7 +168,7 @@ async fn accept<S: ShardSys>(
             Ok(accepted) => accepted,
             Err(error) => {
                 // The usual cause is the limit on open files. Logs close some, and connections that end free more.
-                shard.open_files.close_files_after(&error);
+                shard.storage.open_files.close_files_after(&error);
                 tracing::warn!(%error, "connection could not be accepted");
                 shard.sys.sleep_until(shard.sys.now().plus_ms(100)).await;
                 continue;
@@ -179,7 +179,7 @@ async fn accept<S: ShardSys>(
             && count >= CONNECTIONS_MIN
         {
             drop(socket);
-            shard.open_files.free_descriptors();
+            shard.storage.open_files.free_descriptors();
             if warn_at <= shard.sys.now() {
                 warn_at = shard.sys.now().plus_ms(REFUSAL_WARNING_INTERVAL_MS);
                 tracing::warn!(

@@ -34,7 +34,7 @@ pub(super) async fn deliver<S: ShardSys>(
     let mut deferred_class = Class::Light;
     loop {
         let is_spent = shard.sys.is_budget_spent();
-        if is_spent || !shard.sys.holds_mail() || shard.write_batcher.is_full() {
+        if is_spent || !shard.sys.holds_mail() || shard.storage.write_batcher.is_full() {
             write_deferred(shard, deferred_class, &mut deferred);
         }
         if is_spent && shard.sys.holds_mail() {
@@ -47,7 +47,7 @@ pub(super) async fn deliver<S: ShardSys>(
             Mail::Moves(to, handover) => connections.connection_moves(from, to, handover),
             Mail::Ended(origin) => services.node().connection_ended(from, origin),
             Mail::Busy(is_busy) => connections.placement.set_busy(from, is_busy),
-            Mail::CloseFiles => shard.open_files.close_unneeded(),
+            Mail::CloseFiles => shard.storage.open_files.close_unneeded(),
             Mail::Pools(requests, of_followers, responses) => {
                 connections.follower_budget.share(of_followers);
                 connections.request_budget.share(requests);
@@ -71,9 +71,9 @@ pub(super) async fn deliver<S: ShardSys>(
                 // Calls begin in the order of their arrival. One that cannot finish at once goes on as a task. The
                 // tasks that the control thread starts for a call also serve others.
                 shard.sys.with_class(if shard.is_control() { Class::Light } else { class }, || {
-                    shard.write_batcher.set_enabled(defers);
+                    shard.storage.write_batcher.set_enabled(defers);
                     let pending = call.poll(shard);
-                    shard.write_batcher.set_enabled(false);
+                    shard.storage.write_batcher.set_enabled(false);
                     match pending {
                         Some(call) if defers => deferred.push(call),
                         Some(call) => call.spawn(shard),
@@ -87,11 +87,13 @@ pub(super) async fn deliver<S: ShardSys>(
 
 /// Writes the appends of these calls, and replies.
 fn write_deferred<S: ShardSys>(shard: &Rc<Shard<S>>, class: Class, calls: &mut Vec<Serving<S>>) {
-    if calls.is_empty() && shard.write_batcher.deferred_bytes() == 0 {
+    if calls.is_empty() && shard.storage.write_batcher.deferred_bytes() == 0 {
         return;
     }
     shard.sys.with_class(class, || {
-        let Some(unwritten) = shard.write_batcher.write_within_budget() else { return reply_to_all(shard, calls) };
+        let Some(unwritten) = shard.storage.write_batcher.write_within_budget() else {
+            return reply_to_all(shard, calls);
+        };
         let this = Rc::clone(shard);
         let mut calls = std::mem::take(calls);
         shard.sys.spawn("writes", async move {

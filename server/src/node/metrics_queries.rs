@@ -152,7 +152,7 @@ async fn report<S: ShardSys>(connections: &Connections<S>) -> Box<ShardReport> {
     let catalog = shard.catalog();
     let mut partitions = Vec::new();
     for (_, log) in &shard.partitions.all() {
-        partitions.push(log.report(catalog.start.directories.index_of(log)));
+        partitions.push(log.report());
         shard.sys.pace_small_step().await;
     }
     let mut groups = Vec::new();
@@ -169,8 +169,8 @@ async fn report<S: ShardSys>(connections: &Connections<S>) -> Box<ShardReport> {
     let usage = node_report::usage(services, connections.count()).await;
     let mut directories = Vec::new();
     if shard.sys.shard() == FIRST_SHARD {
-        for (index, path) in shard.settings.directories().enumerate() {
-            let is_failing = catalog.start.directories.0.get(index).is_some_and(|directory| directory.is_failing());
+        for (disk, path) in shard.disk_ids().zip(shard.settings.directories()) {
+            let is_failing = shard.directories().get(disk).is_some_and(|directory| directory.is_failing());
             let space = shard.sys.disk_space(path.clone()).await.ok();
             directories.push(DirectoryReport { path: path.display().to_string(), space, is_failing });
         }
@@ -196,7 +196,7 @@ async fn report<S: ShardSys>(connections: &Connections<S>) -> Box<ShardReport> {
         fetch_sessions: services.fetches.sessions.borrow().len(),
         waiting_fetches: services.fetches.subscriptions.in_use(),
         dead_letters: *shard.counters.dead_letters.borrow(),
-        remote: shard.remote_tier.as_ref().map(|tier| tier.counters.report()),
+        remote: shard.storage.remote_tier.as_ref().map(|tier| tier.counters.report()),
         isr_changes: services.leading.isr_changes.get(),
         partitions,
         unopened: shard.partitions.unopened().into_iter().collect(),
@@ -254,7 +254,7 @@ pub(super) async fn next_record_times<S: ShardSys>(
 ) -> Vec<Option<Timestamp>> {
     let mut times = Vec::new();
     for (partition, offset) in records {
-        times.push(match shard.partitions.get(partition).map(|log| log.report(0)) {
+        times.push(match shard.partitions.get(partition).map(|log| log.report()) {
             Some(log) if offset.max(log.log_start) >= log.high_watermark => Some(Timestamp(i64::MAX)),
             Some(log) => record_time(shard, partition, offset.max(log.log_start)).await,
             None => None,
@@ -269,8 +269,8 @@ pub(super) async fn next_record_times<S: ShardSys>(
 /// A metric starts no download, so a remote record has the largest timestamp of its segment.
 async fn record_time<S: ShardSys>(shard: &Shard<S>, partition: PartitionKey, offset: Offset) -> Option<Timestamp> {
     let log = shard.partitions.served(partition).ok()?;
-    if log.machine.borrow().is_remote(offset) {
-        return log.remote_time(offset);
+    if log.machine().is_remote(offset) {
+        return log.remote_reader().max_timestamp(offset);
     }
     let wanted = Wanted {
         offset,
@@ -288,7 +288,7 @@ async fn record_time<S: ShardSys>(shard: &Shard<S>, partition: PartitionKey, off
         is_held_back: false,
     };
     let range = read::find(Ok(log), &item).await.range?;
-    let bytes = shard.sys.read_at(&range.file, range.position, HEADER_BYTES).await.ok()?;
+    let bytes = shard.storage.read(&range.batches, HEADER_BYTES).await.ok()?;
     let header = BatchHeader::parse(&bytes).filter(|header| header.magic() == MAGIC)?;
     Some(match header.attributes().timestamp_type() {
         TimestampType::LogAppendTime => header.max_timestamp(),

@@ -54,10 +54,11 @@ use crate::metrics::queries::{MetricsInbox, Phase};
 use crate::services::{Services, clock_comparison, housekeeping, log_moves};
 use crate::settings::Settings;
 use crate::shard::calls::{AwaitFailure, Join, Leave, LogStats, Mail, TakeStartFacts};
+use crate::shard::node_shared::NodeShared;
 use crate::shard::partitions::OpenFailure;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::{CheckpointScope, FailingLogs, PartitionLog, ProducerTotal, SharedClock};
+use crate::storage::{CheckpointScope, DiskId, FailingLogs, NodeStorage, PartitionLog};
 use crate::sys::Class;
 use crate::task_sync::{Either, Slot, all_of, first_of};
 
@@ -141,7 +142,7 @@ pub async fn run<S: ShardSys>(
     sys.spawn("housekeeping", run_housekeeping(Rc::clone(&connections)));
     sys.spawn_as(Class::Background, "producer expiry", housekeeping::expire_producers(Rc::clone(&shard)));
     sys.spawn("unopened logs", open_unopened(Rc::clone(&services)));
-    for directory in 0..shard.directories.len() {
+    for directory in shard.disk_ids() {
         sys.spawn_as(Class::Background, "retention", housekeeping::retain(Rc::clone(&services), directory));
         sys.spawn_as(Class::Background, "cleaner", housekeeping::clean(Rc::clone(&services), directory));
     }
@@ -169,49 +170,27 @@ async fn lead<S: ShardSys>(
     let mut stopped = pin!(first_of(stop, stop_requested(shard)));
     let (mut first, mut others, directories) = acquire_all(shard).await?;
     let listeners = listen(shard, config.broker_listeners()).await?;
-    let facts = StartFacts {
+    let facts = Arc::new(StartFacts {
         hash_key: shard.sys.random(),
-        directories,
-        log_locations: Arc::default(),
-        log_moves: Arc::default(),
-        upload_pace: Arc::default(),
         recorded_loads: load_file::read(shard).await,
         cluster_id: first.meta.cluster_id.clone(),
-        controller_versions: Arc::default(),
-        has_other_voters: Arc::default(),
-        pause_deadline_ns: Arc::default(),
-        lease_end_ns: Arc::default(),
-        has_lost_lease_in_pause: Arc::default(),
-        shortened_logs: Arc::default(),
-        missing_logs: Arc::default(),
         cluster_node: config.is_broker.then_some(config.node_id),
         incarnation_id: config.is_broker.then(|| Uuid::from_random(shard.random_bits())),
         ports: listeners.iter().map(|listener| listener.port_numbers(shard)).collect(),
-        throttles: Arc::default(),
-        remote_downloads: Arc::default(),
-        plan_progress: Arc::default(),
-        cleaning_permits: Arc::default(),
-        retention_clock: Arc::new(SharedClock::new(config.takes_members())),
-        wide_windows: Arc::default(),
-        producer_total: Arc::new(ProducerTotal::new(shard.settings.machine.producers())),
         cleanly_stopped: first.cleanly_stopped,
-        share_sessions: Arc::default(),
-        marker_requests: Arc::default(),
-        change_order: Arc::default(),
-        refused_logs: Arc::default(),
-        newest_catalog: Arc::default(),
-        late_openings: Arc::default(),
-        names_in_deletion: Arc::default(),
-        relocated: Arc::new(AtomicBool::new(first.run.is_relocated)),
-    };
-    for (index, directory) in facts.directories.of_partitions() {
-        node.checkpoint_writer.note(index, directory.checkpoints.entries());
+    });
+    for (disk, directory) in directories.of_partitions() {
+        node.checkpoint_writer.note(disk, directory.checkpoints.entries());
     }
-    let facts = Arc::new(facts);
+    let shared = Arc::new(NodeShared {
+        storage: Arc::new(NodeStorage::new(directories, config, shard.settings.machine)),
+        relocated: AtomicBool::new(first.run.is_relocated),
+        ..NodeShared::default()
+    });
+    let take_facts = |to| shard.call(to, TakeStartFacts(Arc::clone(&facts), Arc::clone(&shared)));
     // Order: the catalogs come from the control thread, so all threads have the facts before it starts.
-    all_of(shard.all_shards().chain([control]).map(|to| shard.call(to, TakeStartFacts(Arc::clone(&facts)))).collect())
-        .await;
-    for (_, directory) in facts.directories.online() {
+    all_of(shard.all_shards().chain([control]).map(take_facts).collect()).await;
+    for (_, directory) in shard.directories().online() {
         if let Err(error) = remove_deleted(shard, &directory.path).await {
             tracing::warn!(path = %directory.path.display(), %error, "files of deleted topics could not be removed");
         }
@@ -278,10 +257,10 @@ fn start_tasks<S: ShardSys>(connections: &Rc<Connections<S>>, listeners: Vec<Ope
     if shard.settings.config.is_broker && shard.settings.config.takes_members() {
         shard.sys.spawn_as(Class::Background, "clock comparison", clock_comparison::run(Rc::clone(shard)));
     }
-    for (index, _) in shard.catalog().start.directories.online() {
+    for (index, _) in shard.directories().online() {
         shard.sys.spawn("checkpoints", write_checkpoints(Rc::clone(services), index));
         // The metadata log notices a failure of its own directory.
-        if index > 0 {
+        if index != DiskId::METADATA {
             shard.sys.spawn("directory probe", probe_directory(Rc::clone(shard), index));
         }
     }
@@ -304,23 +283,22 @@ async fn log_stats_on_signal<S: ShardSys>(shard: Rc<Shard<S>>) {
 }
 
 /// Writes the checkpoints now and then, so that a start after a crash of the machine has less to check.
-async fn write_checkpoints<S: ShardSys>(services: Rc<Services<S>>, index: usize) {
+async fn write_checkpoints<S: ShardSys>(services: Rc<Services<S>>, index: DiskId) {
     let shard = &services.shard;
     while !shard.stopping.get() {
         shard.sys.sleep_until(shard.sys.now().plus_ms(CHECKPOINT_INTERVAL_MS)).await;
         if let Err(error) = services.node().checkpoint_writer.write(index, CheckpointScope::All).await
             && !shard.stopping.get()
         {
-            let path = shard.catalog().start.directories.0[index].path.display().to_string();
+            let path = shard.directories()[index].path.display().to_string();
             tracing::warn!(%path, %error, "checkpoints could not be written; a recovery will take longer");
         }
     }
 }
 
-async fn probe_directory<S: ShardSys>(shard: Rc<Shard<S>>, index: usize) {
-    let start = Arc::clone(&shard.catalog().start);
+async fn probe_directory<S: ShardSys>(shard: Rc<Shard<S>>, index: DiskId) {
     while !shard.stopping.get() {
-        start.directories.0[index].check(&shard.sys).await;
+        shard.directories()[index].check(&shard.sys).await;
         shard.sys.sleep_until(shard.sys.now().plus_ms(RESUME_INTERVAL_MS)).await;
     }
 }
@@ -338,26 +316,26 @@ async fn open_unopened<S: ShardSys>(services: Rc<Services<S>>) {
 /// Finds the data directories that fail writes, so that new logs avoid them and other brokers lead their partitions.
 fn check_directories<S: ShardSys>(services: &Services<S>, logs: &[Rc<PartitionLog<S>>]) {
     let shard = &services.shard;
-    let catalog = shard.catalog();
-    let directories = &catalog.start.directories;
     let session_ms = shard.settings.session_ms();
-    let mut failing = vec![FailingLogs::default(); shard.directories.len()];
-    let mut count = |index: usize, is_broken: bool| {
-        failing[index].all += 1;
-        failing[index].broken += usize::from(is_broken);
+    let mut failing = vec![FailingLogs::default(); shard.disk_ids().count()];
+    let mut count = |index: DiskId, is_broken: bool| {
+        failing[index.index()].all += 1;
+        failing[index.index()].broken += usize::from(is_broken);
     };
     // A log that is refused for its content says nothing about the device. Only its own partition is handed over.
     for log in logs.iter().filter(|log| !log.is_refused()) {
         if log.sample_stall_ms() > session_ms {
-            count(directories.index_of(log), log.is_failing() && !log.lacks_space());
+            count(log.disk(), log.is_failing() && !log.local.lacks_space());
         } else if log.is_failing() || services.leading.delayed.borrow().contains(&log.key) {
-            count(directories.index_of(log), !log.lacks_space());
+            count(log.disk(), !log.local.lacks_space());
         }
     }
     for log in shard.partitions.open_failures().iter().filter(|log| log.cause == OpenFailure::Device) {
-        count(log.directory_index, !log.lacks_space);
+        count(log.disk, !log.lacks_space);
     }
-    directories.note_failing(&shard.directories, &failing);
+    for (disk, logs) in shard.storage.disks().iter().zip(failing) {
+        disk.note_failing(logs);
+    }
 }
 
 /// Periodically syncs logs whose flush interval has passed, and measures the shard's load.
@@ -381,7 +359,7 @@ async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
                 log.load.halve();
             }
         }
-        let mut due = shard.partitions.due_logs.take();
+        let mut due = shard.storage.due_logs.take();
         due.extend(services.leading.delayed.borrow().iter());
         let mut logs = Vec::with_capacity(due.len());
         for key in due {
@@ -389,21 +367,21 @@ async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
             let Some(log) = shard.partitions.get(key) else { continue };
             log.run_housekeeping();
             if log.is_refused() {
-                shard.catalog().start.refused_logs.add(log.key);
+                shard.node().logs.refused.add(log.key);
             }
             logs.push(log);
         }
         let now = shard.sys.recent();
         check_directories(services, &logs);
         services.fetches.subscriptions.drop_unread_records(now);
-        if let Some(tier) = &shard.remote_tier {
+        if let Some(tier) = &shard.storage.remote_tier {
             tier.tend_reads(now);
         }
         services.shares.run_housekeeping().await;
         connections.close_idle_and_slow();
         connections.check_load();
         shard.counters.advance_window(&shard.sys, now);
-        shard.open_files.close_released();
+        shard.storage.open_files.close_released();
         shard.report_file_shortage();
     }
 }

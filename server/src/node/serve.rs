@@ -128,7 +128,7 @@ pub(super) fn serve<S: ShardSys>(
         RenewTokenKeys(RenewTokenKeys(listener)) => services.key_renewal().renew_on_demand(listener).await,
         TakeTokenKeys(TakeTokenKeys(listener, keys)) => services.security.token_keys.borrow_mut().set(listener, keys),
 
-        TakeStartFacts(TakeStartFacts(facts)) => shard.set_start_facts(facts),
+        TakeStartFacts(TakeStartFacts(facts, node)) => shard.start(facts, node),
         Ping(_) => (),
 
         ReportLogs(ReportLogs(keys)) => {
@@ -140,7 +140,7 @@ pub(super) fn serve<S: ShardSys>(
             collect_paced(&shard.sys, logs.into_iter().map(|(key, log)| (*key, log.load.get()))).await
         },
         GetCheckpointOffsets(GetCheckpointOffsets(scope)) => {
-            shard.partitions.checkpoint_offsets(&shard.catalog(), scope).await
+            shard.partitions.checkpoint_offsets(&shard.catalog(), &shard.node().storage, scope).await
         },
         WriteCheckpoints(WriteCheckpoints(index, scope)) => services.node().checkpoint_writer.write(index, scope).await,
         LowerCheckpoints(LowerCheckpoints(index, ends)) => services.node().checkpoint_writer.lower(index, ends).await,

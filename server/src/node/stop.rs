@@ -2,7 +2,6 @@
 //! recovery.
 
 use std::io;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use corelane_core::base::BrokerEpoch;
@@ -62,12 +61,11 @@ async fn close_directories<S: ShardSys>(
     errors: &[CloseError],
     clean: CleanShutdown,
 ) -> Result<(), StartError> {
-    let start = Arc::clone(&shard.catalog().start);
     let mut failures = Vec::new();
-    for (index, directory) in start.directories.online() {
-        let closed = match errors.iter().find(|error| error.directory_index == index) {
+    for (index, directory) in shard.directories().online() {
+        let closed = match errors.iter().find(|error| error.disk == index) {
             Some(error) => Err(io::Error::other(error.to_string())),
-            None => close_directory(shard, directory, &start.directories.logs_in(index, logs), clean).await,
+            None => close_directory(shard, directory, &shard.directories().logs_in(index, logs), clean).await,
         };
         failures.extend(closed.err().map(|error| failed(&directory.path, UNCLEAN, &error).0));
     }
@@ -88,10 +86,10 @@ async fn close_directory<S: ShardSys>(
     let without_space = logs.iter().filter(|log| log.availability == Availability::NoSpace).count();
     check_recovered(unrecovered, without_space)?;
     let texts = CheckpointTexts::new(logs, CheckpointScope::All);
-    shard.open_files.retry(sys, || texts.write(sys, &directory.path)).await?;
+    shard.storage.open_files.retry(sys, || texts.write(sys, &directory.path)).await?;
     let path = directory.path.join(CLEAN_SHUTDOWN);
     let reserve = Reserve::beside(sys, &path, Priority::Start);
-    shard.open_files.retry(sys, || reserve.replace_file(&path, Bytes::from(clean.to_text()))).await
+    shard.storage.open_files.retry(sys, || reserve.replace_file(&path, Bytes::from(clean.to_text()))).await
 }
 
 /// A clean-shutdown file would make the next start skip logs that were not recovered since the last crash.

@@ -28,7 +28,7 @@ pub(super) struct Disks {
 impl<S: ShardSys> Quorum<S> {
     /// Reports a full disk, also without a broker. Leaders of the metadata log have no other use for this field.
     pub(super) fn mark_if_full(&self, request: &mut FetchRequest) {
-        if self.shard.catalog().start.directories.metadata().is_full() {
+        if self.shard.directories().metadata().is_full() {
             let partitions = request.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
             partitions.for_each(|it| it.partition_max_bytes = NO_ROOM_BYTES);
         }
@@ -58,7 +58,7 @@ impl<S: ShardSys> Quorum<S> {
 
     /// The number of voters that the leader knows to have a full disk.
     pub(crate) fn full_voters(&self) -> usize {
-        self.other_full_voters() + usize::from(self.shard.catalog().start.directories.metadata().is_full())
+        self.other_full_voters() + usize::from(self.shard.directories().metadata().is_full())
     }
 
     fn other_full_voters(&self) -> usize {

@@ -186,7 +186,7 @@ impl<S: ShardSys> Quorum<S> {
         }
         self.leader.set(replica.leader().map(ActiveController::from));
         let summary = Summary { status, active_epoch: replica.active_epoch(), is_caught_up: replica.is_caught_up() };
-        self.shard.catalog().start.has_other_voters.store(!replica.is_only_voter(), Ordering::Relaxed);
+        self.shard.node().control.has_other_voters.store(!replica.is_only_voter(), Ordering::Relaxed);
         let before = self.seen.replace(summary);
         if summary == before {
             return;

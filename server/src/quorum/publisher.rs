@@ -120,7 +120,7 @@ impl<S: ShardSys> Quorum<S> {
             forget_clean_stop(shard).await?;
         }
         let catalog = publication::next_catalog(shard, image, delta).await;
-        catalog.start.newest_catalog.set(&catalog);
+        shard.node().control.newest_catalog.set(&catalog);
         shard.call(shard.sys.control(), Publish(Arc::clone(&catalog), Arc::clone(delta))).await;
         Ok(catalog)
     }

@@ -37,6 +37,7 @@ use crate::metadata::METADATA_PARTITION;
 use crate::metadata::first_publication::forget_clean_stop;
 use crate::metadata::snapshots::{self, FoundSnapshots, ReadMetadata};
 use crate::shard::{Shard, ShardSys};
+use crate::storage::truncation;
 
 /// An empty file outside the folder of the metadata log. It shows that a controller of a cluster has run here.
 const CONTROLLER_MARK: &str = ".corelane_controller";
@@ -113,9 +114,9 @@ impl<S: ShardSys> Quorum<S> {
         let sys = &self.shard.sys;
         let partition = open_log(shard, LogState::Unsynced, None).await?;
         let (log, found) = read_uncommitted(shard).await?;
-        if partition.machine.borrow().log_end() != log.end() {
+        if partition.machine().log_end() != log.end() {
             // A crash came after a snapshot was stored and before the log was reset to its end.
-            partition.truncate_fully_and_start_at(log.end()).await?;
+            truncation::start_over_at(&partition, log.end()).await?;
         }
         let replica = Replica::new(config, log, None, (sys.now(), sys.wall()), 0);
         self.install(replica, MetadataStore::new(shard, partition, found));
@@ -162,7 +163,7 @@ impl<S: ShardSys> Quorum<S> {
         // This also reads segments that a snapshot covers.
         let opened = open_log(shard, LogState::Synced, Some(end)).await;
         let partition = opened.map_err(|error| damaged(&directory, &error, has_run))?;
-        let log_end = partition.machine.borrow().log_end();
+        let log_end = partition.machine().log_end();
         if [end, replica.status().log_end] != [log_end; 2] {
             let message = format!("the log ends at offset {log_end}, and its records or a snapshot reach {end}");
             return Err(damaged(&directory, &io::Error::new(io::ErrorKind::InvalidData, message), has_run));
@@ -231,8 +232,7 @@ async fn check_complete<S: ShardSys>(
 ) -> Result<(), StartError> {
     let directory = store::directory(shard);
     let marked = commit_mark::read(shard).await.map_or(Offset(0), |(end, _)| end);
-    let start = Arc::clone(&shard.catalog().start);
-    let synced = start.directories.metadata().checkpoints.recovery_point(METADATA_TOPIC_NAME, METADATA_PARTITION);
+    let synced = shard.directories().metadata().checkpoints.recovery_point(METADATA_TOPIC_NAME, METADATA_PARTITION);
     let lost = match marked.max(synced) {
         had if had > end => format!("it ends at offset {end}, and has had records up to offset {had}"),
         _ if previous.state.is_none() => format!("{QUORUM_STATE} is missing, so this node could vote twice"),

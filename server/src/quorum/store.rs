@@ -27,7 +27,7 @@ use crate::metadata::log_options::metadata_log;
 use crate::metadata::snapshots::{Contents, FoundSnapshots, Snapshots};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::{
-    CheckpointOffsets, OpenOptions, PartitionLog, Priority, ReadItem, Reserve, State, open_partition_log, read,
+    CheckpointOffsets, OpenOptions, PartitionLog, Priority, ReadItem, Reserve, State, read, truncation,
 };
 use crate::task_sync::Mutex;
 
@@ -80,15 +80,14 @@ pub(super) async fn open_log<S: ShardSys>(
     synced_to: Option<Offset>,
 ) -> io::Result<Rc<PartitionLog<S>>> {
     let is_synced = state == LogState::Synced;
-    let start = shard.catalog().start.clone();
-    let mut checkpoints = Cow::Borrowed(&start.directories.metadata().checkpoints);
+    let mut checkpoints = Cow::Borrowed(&shard.directories().metadata().checkpoints);
     if is_synced && shard.settings.config.takes_members() {
         // A voter writes this log while the record of its last clean stop still exists.
         checkpoints.to_mut().previous = PreviousRun::OtherBoot;
     }
     // A controller's log is strict, so its recovery writes and syncs all that it keeps.
-    let options = metadata_log(shard, &checkpoints, shard.has_controller());
-    open_partition_log(&shard.sys, OpenOptions { synced_to, is_cache: !is_synced, ..options }).await
+    let options = metadata_log(&shard.settings.config, &checkpoints, shard.has_controller());
+    shard.storage.open_metadata_log(OpenOptions { synced_to, is_cache: !is_synced, ..options }).await
 }
 
 impl<S: ShardSys> MetadataStore<S> {
@@ -113,10 +112,10 @@ impl<S: ShardSys> MetadataStore<S> {
 
     /// Reserves space for an append, and renews the log's own reserve behind it.
     async fn reserve_free_space(&self, bytes: u64) -> io::Result<()> {
-        if self.partition.disk_is_full().await {
+        if self.partition.local.disk_is_full().await {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        self.partition.writer.reserve_ahead(bytes + METADATA_RESERVE_BYTES).await
+        self.partition.local.reserve_ahead(bytes + METADATA_RESERVE_BYTES).await
     }
 
     /// Makes sure that an append fits, because after a failed write the log waits for free space.
@@ -124,7 +123,7 @@ impl<S: ShardSys> MetadataStore<S> {
         if self.reserve_free_space(bytes).await.is_ok() {
             return Ok(());
         }
-        self.partition.reserve().write(|| self.partition.writer.reserve_ahead(bytes)).await
+        self.partition.reserve().write(|| self.partition.local.reserve_ahead(bytes)).await
     }
 
     /// Writes and syncs a batch of the leader.
@@ -190,7 +189,7 @@ impl<S: ShardSys> MetadataStore<S> {
         match change {
             LogChange::Append(mut batches) => {
                 // An earlier attempt may have written some of them.
-                let end = self.partition.machine.borrow().log_end();
+                let end = self.partition.machine().log_end();
                 batches.retain(|batch| batch.header().base_offset() >= end);
                 let bytes: u64 = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
                 self.reserve_any_space(bytes).await?;
@@ -239,27 +238,27 @@ impl<S: ShardSys> MetadataStore<S> {
     async fn change(&self, change: LogChange) -> io::Result<()> {
         match change {
             LogChange::Append(batches) => self.append_batches(batches).await,
-            LogChange::Truncate(offset) => self.partition.truncate_to(offset).await,
+            LogChange::Truncate(offset) => truncation::truncate_to(&self.partition, offset).await,
             LogChange::Snapshot { end_offset, epoch, bytes } => {
                 let position = MetadataPosition { end_offset, epoch, ..MetadataPosition::default() };
                 let store = || self.snapshots.store(&self.partition.sys, position, vec![bytes.clone()]);
                 self.partition.reserve().write(store).await?;
-                self.partition.truncate_fully_and_start_at(end_offset).await
+                truncation::start_over_at(&self.partition, end_offset).await
             }
         }
     }
 
     pub(super) fn log_end(&self) -> Offset {
-        self.partition.machine.borrow().log_end()
+        self.partition.machine().log_end()
     }
 
     pub(super) fn log_start(&self) -> Offset {
-        self.partition.machine.borrow().log_start()
+        self.partition.machine().log_start()
     }
 
     /// Shows the leader's files to `look`.
     pub(super) fn view<T>(&self, look: impl FnOnce(&LogView<'_>) -> T) -> T {
-        let log = self.partition.machine.borrow();
+        let log = self.partition.machine();
         let snapshots = self.snapshots.files();
         look(&LogView { start: log.log_start(), epochs: log.epochs(), snapshots: &snapshots })
     }
@@ -282,7 +281,7 @@ impl<S: ShardSys> MetadataStore<S> {
         }
         let Some(range) = found.range else { return Ok(Bytes::new()) };
         let len = usize::try_from(range.whole_bytes).unwrap_or(0);
-        self.partition.sys.read_at(&range.file, range.position, len).await.map_err(|error| {
+        self.partition.read(&range.batches, len).await.map_err(|error| {
             tracing::error!(%error, "the metadata log could not be read for another node");
             ErrorCode::KAFKA_STORAGE_ERROR
         })

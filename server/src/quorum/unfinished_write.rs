@@ -17,7 +17,7 @@ use corelane_core::record::BatchHeader;
 use super::store::{self, LogState, open_log};
 use crate::metadata::segments::{base_of, lacks_batch};
 use crate::shard::{Shard, ShardSys};
-use crate::storage::LeaderEpochFile;
+use crate::storage::{LeaderEpochFile, truncation};
 use crate::sys::Sys;
 
 #[derive(Clone, Copy, Debug)]
@@ -76,7 +76,7 @@ pub(super) async fn repair<S: ShardSys>(shard: &Shard<S>) -> io::Result<()> {
             // A later snapshot shows that the mark is stale, and that the log was synced up to there.
             let from = newest.map_or(from, |(end, _)| from.max(end));
             let log = open_log(shard, LogState::Unsynced, Some(from)).await?;
-            let end = log.machine.borrow().log_end();
+            let end = log.machine().log_end();
             if end < from {
                 return Err(damaged(format!("it was fsynced up to offset {from}, and is corrupt at offset {end}")));
             }
@@ -88,7 +88,7 @@ pub(super) async fn repair<S: ShardSys>(shard: &Shard<S>) -> io::Result<()> {
                 && !continues_snapshot(sys, &directory, &bases, snapshot).await?
             {
                 let log = open_log(shard, LogState::Unsynced, None).await?;
-                log.truncate_fully_and_start_at(end).await?;
+                truncation::start_over_at(&log, end).await?;
                 log.close().await?;
             }
         }

@@ -239,7 +239,7 @@ impl<S: ShardSys> RemoteMetadata<S> {
             None => Fetched::Batches(Bytes::new()),
             Some(range) => {
                 let len = usize::try_from(range.whole_bytes).unwrap_or_default();
-                let read = self.shard.sys.read_at(&range.file, range.position, len).await;
+                let read = self.shard.storage.read(&range.batches, len).await;
                 Fetched::Batches(read.map_err(|error| leader.failed(&error))?)
             }
         };

@@ -79,7 +79,7 @@ impl<S: ShardSys> RemoteMetadata<S> {
 
     /// Follows a new catalog of the shard.
     pub(crate) fn metadata_changed(&self, before: &Catalog, catalog: &Catalog, delta: &MetadataDelta) {
-        if self.shard.remote_tier.is_none() {
+        if self.shard.storage.remote_tier.is_none() {
             return;
         }
         self.connections.metadata_changed(&catalog.image);
@@ -153,7 +153,7 @@ impl<S: ShardSys> RemoteMetadata<S> {
 
     async fn write(&self, index: PartitionIndex, mut records: &[RemoteRecord]) -> Outcome {
         let adds = records.iter().filter(|record| matches!(record.change, SegmentChange::Add(_))).count();
-        if let Some(tier) = &self.shard.remote_tier {
+        if let Some(tier) = &self.shard.storage.remote_tier {
             tier.counters.listed_segments.set(self.segments());
         }
         if adds > 0 && self.segments() + adds > REMOTE_SEGMENTS_MAX {

@@ -46,7 +46,7 @@ type Steps = [(Step, Arc<RemoteSegment>)];
 impl<S: ShardSys> RemoteMetadata<S> {
     pub(super) async fn keep_sweeping(self: Rc<Self>, interval_ms: u64) {
         let sys = &self.shard.sys;
-        let Some(tier) = &self.shard.remote_tier else { return };
+        let Some(tier) = &self.shard.storage.remote_tier else { return };
         let interval_ms = interval_ms.clamp(REMOTE_SWEEP_INTERVAL_MS_MIN, REMOTE_SWEEP_INTERVAL_MS_MAX);
         let mut deleted = self.tiered_topic_deleted.next();
         let mut is_failing = false;

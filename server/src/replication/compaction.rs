@@ -51,7 +51,7 @@ pub(super) fn may_miss_tombstones<S: ShardSys>(
     records: &ReplicatedRecords,
     offsets: LeaderOffsets,
 ) -> bool {
-    let machine = log.machine.borrow();
+    let machine = log.machine();
     let end = machine.log_end();
     if records.restart_at.is_some() || machine.log_start().max(offsets.log_start) >= end {
         // The others wait for this replica from now on, however old the records are that it copies.

@@ -47,7 +47,7 @@ impl<S: ShardSys> Default for Confirmations<S> {
 impl<S: ShardSys> Leading<S> {
     /// Returns at once while this broker has a lease.
     pub(crate) async fn standing(&self, log: &PartitionLog<S>) -> Standing {
-        if log.is_alone() || self.shard.sys.now().0 <= self.shard.catalog().start.lease_end_ns.load(Ordering::Relaxed) {
+        if log.is_alone() || self.shard.sys.now().0 <= self.shard.node().lease.end_ns.load(Ordering::Relaxed) {
             return Standing::Leads;
         }
         Box::pin(self.ask_replicas(log)).await
@@ -58,7 +58,7 @@ impl<S: ShardSys> Leading<S> {
     pub(crate) async fn may_be_outdated(&self, log: &PartitionLog<S>) -> bool {
         match self.standing(log).await {
             Standing::Leads => false,
-            Standing::Unknown => self.shard.catalog().start.has_lost_lease_in_pause.load(Ordering::Relaxed),
+            Standing::Unknown => self.shard.node().lease.is_lost_in_pause.load(Ordering::Relaxed),
             Standing::Replaced => true,
         }
     }

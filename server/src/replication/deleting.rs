@@ -5,7 +5,7 @@ use corelane_core::protocol::ErrorCode;
 
 use super::roles::Leading;
 use crate::shard::ShardSys;
-use crate::storage::{DeleteRecordsItem, PartitionKey, await_directory, delete_records};
+use crate::storage::{DeleteRecordsItem, PartitionKey, retention};
 use crate::task_sync::{Either, first_of};
 
 impl<S: ShardSys> Leading<S> {
@@ -15,7 +15,7 @@ impl<S: ShardSys> Leading<S> {
     /// The offset is out of range, the deadline passed, or another broker leads the partition now.
     pub(crate) fn delete_records(&self, item: DeleteRecordsItem) -> impl Future<Output = Result<Offset, ErrorCode>> {
         let DeleteRecordsItem { partition: key, before, deadline } = item;
-        let delete = move || delete_records(self.shard.partitions.in_role(key), before);
+        let delete = move || retention::delete_records(self.shard.partitions.in_role(key), before);
         let mut deleted = delete();
         // After an election or a crash, acknowledged records may lie above the high watermark for a while.
         let is_incomplete = self.may_be_behind(key)
@@ -26,7 +26,7 @@ impl<S: ShardSys> Leading<S> {
                 deleted = delete();
             }
             let start = deleted?;
-            await_directory(self.shard.partitions.get(key), deadline).await?;
+            retention::await_directory(self.shard.partitions.get(key), deadline).await?;
             self.await_followers(deadline, || self.have_followers_deleted(key, start)).await?;
             Ok(start)
         }

@@ -104,16 +104,16 @@ struct Unwritable {
 
 fn unwritable_from<S: ShardSys>(shard: &Shard<S>, leader: &Leader) -> Unwritable {
     let catalog = shard.catalog();
-    let directories = &catalog.start.directories;
+    let directories = shard.directories();
     let mut unwritable = Unwritable::default();
-    if directories.failing().next().is_none() && catalog.start.refused_logs.changes() == 0 {
+    if directories.failing().next().is_none() && shard.node().logs.refused.changes() == 0 {
         return unwritable;
     }
     let serves_offsets = serves_followers_without_room(&catalog.image, leader.id);
     let fetcher = leader.fetcher.borrow();
     let logs = fetcher.partitions().filter_map(|key| shard.partitions.get(key));
-    for log in logs.filter(|log| log.is_refused() || directories.has_failed_under(log)) {
-        if serves_offsets && log.is_intact() && !directories.is_broken_under(&log) {
+    for log in logs.filter(|log| log.is_refused() || directories[log.disk()].is_failing()) {
+        if serves_offsets && log.is_intact() && !directories[log.disk()].is_broken() {
             unwritable.without_room.insert(log.key);
         } else {
             unwritable.offline.insert(log.key);

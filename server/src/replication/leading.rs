@@ -33,7 +33,7 @@ impl<S: ShardSys> Leading<S> {
             return log.end_replication();
         }
         let (mut end, high_watermark) = {
-            let machine = log.machine.borrow();
+            let machine = log.machine();
             (machine.log_end(), machine.high_watermark())
         };
         if log.is_alone() {
@@ -78,7 +78,7 @@ impl<S: ShardSys> Leading<S> {
 
     /// Raises the high watermark of a partition as far as its replicas allow.
     pub(crate) fn advance(&self, log: &PartitionLog<S>) {
-        let own_end = log.machine.borrow().own_end();
+        let own_end = log.machine().own_end();
         let (catalog, now) = (self.shard.catalog(), self.shard.sys.recent());
         let (high_watermark, is_enough) = {
             let mut all = self.replicas.borrow_mut();
@@ -126,8 +126,8 @@ impl<S: ShardSys> Leading<S> {
             }
             return false;
         }
-        let (log_end, catalog) = (log.machine.borrow().own_end(), self.shard.catalog());
-        let log_start = log.machine.borrow().log_start();
+        let (log_end, catalog) = (log.machine().own_end(), self.shard.catalog());
+        let log_start = log.machine().log_start();
         let (noted, is_setback) = {
             let mut all = self.replicas.borrow_mut();
             let Some(replicas) = all.get_mut(&key) else { return false };
@@ -148,7 +148,7 @@ impl<S: ShardSys> Leading<S> {
             Ok(_) => {
                 self.advance(log);
                 // Send the new high watermark now instead of with the next fetch.
-                let machine = log.machine.borrow();
+                let machine = log.machine();
                 result.high_watermark = machine.high_watermark();
                 result.last_stable_offset = machine.last_stable_offset();
             }
@@ -246,7 +246,7 @@ impl<S: ShardSys> Leading<S> {
         for key in self.unsettled.take() {
             self.shard.sys.pace_small_step().await;
             let (Some(log), Some(rules)) = (self.shard.partitions.get(key), self.replica_rules(key)) else { continue };
-            let own_end = log.machine.borrow().own_end();
+            let own_end = log.machine().own_end();
             let change = self.replicas.borrow_mut().get_mut(&key).and_then(|it| it.shrink(own_end, &rules, now));
             if let Some(change) = &change {
                 let members: Vec<_> = change.members.iter().map(|member| member.id).collect();
@@ -261,8 +261,7 @@ impl<S: ShardSys> Leading<S> {
     fn are_unsettled_known(&self) -> bool {
         self.replicas.borrow().iter().all(|(key, replicas)| {
             let led = self.shard.partitions.get(*key).filter(|log| log.check_leads().is_ok());
-            self.unsettled.borrow().contains(key)
-                || led.is_none_or(|log| replicas.is_settled(log.machine.borrow().own_end()))
+            self.unsettled.borrow().contains(key) || led.is_none_or(|log| replicas.is_settled(log.machine().own_end()))
         })
     }
 

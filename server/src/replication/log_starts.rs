@@ -32,7 +32,7 @@ impl<S: ShardSys> Following<S> {
 
 /// Stores and then reports the start of a log, if it has risen.
 pub(super) fn store_if_due<S: ShardSys>(shard: &Rc<Shard<S>>, leaders: &Weak<Leaders>, log: &Rc<PartitionLog<S>>) {
-    if log.machine.borrow_mut().begin_storing_start() {
+    if log.begin_storing_start() {
         // DeleteRecords waits for it.
         shard.sys.spawn_as(Class::Light, "log start", store(Rc::clone(shard), Weak::clone(leaders), Rc::clone(log)));
     }
@@ -40,17 +40,17 @@ pub(super) fn store_if_due<S: ShardSys>(shard: &Rc<Shard<S>>, leaders: &Weak<Lea
 
 async fn store<S: ShardSys>(shard: Rc<Shard<S>>, leaders: Weak<Leaders>, log: Rc<PartitionLog<S>>) {
     while log.directory_settled().await {
-        let directory = shard.catalog().start.directories.index_of(&log);
+        let directory = log.disk();
         // The periodic checkpoint warns of a failure that lasts.
         let is_stored = shard.call(FIRST_SHARD, WriteCheckpoints(directory, CheckpointScope::LogStarts)).await.is_ok();
         if !is_stored {
             shard.sys.sleep_until(shard.sys.now().plus_ms(RESUME_INTERVAL_MS)).await;
         }
-        log.machine.borrow_mut().end_storing_start(is_stored);
+        log.end_storing_start(is_stored);
         let is_open = matches!(log.state(), State::Serving | State::Paused) && !shard.stopping.get();
         let Some(leaders) = leaders.upgrade().filter(|_| is_open) else { return };
         report(&leaders, &log);
-        if !log.machine.borrow_mut().begin_storing_start() {
+        if !log.begin_storing_start() {
             return;
         }
     }
@@ -58,7 +58,7 @@ async fn store<S: ShardSys>(shard: Rc<Shard<S>>, leaders: Weak<Leaders>, log: Rc
 
 /// Tells every fetcher, because the partition may have got another leader meanwhile.
 fn report<S: ShardSys>(leaders: &Leaders, log: &PartitionLog<S>) {
-    let start = log.machine.borrow().reported_start();
+    let start = log.machine().reported_start();
     for leader in leaders.borrow().values() {
         leader.fetcher.borrow_mut().set_log_start(log.key, start);
     }

@@ -33,7 +33,7 @@
 //!
 //! | the partition | in memory | in the page cache and on the device | the next start |
 //! | --- | --- | --- | --- |
-//! | is alone | the high watermark is the log's own end | as in [`crate::storage::append`] | opens it alone if it leads it already, and else like any replica |
+//! | is alone | the high watermark is the log's own end | as in `storage::log::append` | opens it alone if it leads it already, and else like any replica |
 //! | gains followers | the high watermark stays, and rises with the ISR, which only this broker can expand | unchanged | begins at the high watermark of the last checkpoint |
 //! | gets another leader, or none | the high watermark stays, until a leader names one | unchanged | the same |
 //! | loses its last follower | the high watermark rises to the log's own end, which acknowledges the waiting appends | unchanged | as in the first row |

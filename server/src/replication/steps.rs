@@ -28,7 +28,7 @@ use super::throttling::count_received;
 use crate::inter_node::access::RIGHTS;
 use crate::inter_node::access::lacks_right;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::{InstallError, PartitionLog, State};
+use crate::storage::{InstallError, PartitionLog, State, retention, tiered, truncation};
 use crate::sys::Class;
 use crate::task_sync::first_of;
 
@@ -68,11 +68,11 @@ enum StoreError {
 
 /// The state of a log that the next fetch reports.
 pub(super) fn reported_state<S: ShardSys>(log: &PartitionLog<S>) -> FollowerLog {
-    FollowerLog { start: log.machine.borrow().reported_start(), ..state_of(log) }
+    FollowerLog { start: log.machine().reported_start(), ..state_of(log) }
 }
 
 fn state_of<S: ShardSys>(log: &PartitionLog<S>) -> FollowerLog {
-    let machine = log.machine.borrow();
+    let machine = log.machine();
     let last_epoch = machine.epochs().latest().map_or(LeaderEpoch::NONE, |last| last.epoch);
     FollowerLog { start: machine.log_start(), end: machine.log_end(), last_epoch }
 }
@@ -183,7 +183,7 @@ async fn perform<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Leader, task: Follo
     let performed = match step {
         FollowerStep::Append { from, records, offsets } => {
             // A log that was opened again after a failed write may end elsewhere.
-            let end = log.machine.borrow().log_end();
+            let end = log.machine().log_end();
             let appended = if from == end {
                 append(shard, &log, leader_epoch, records, valid_batches, offsets).await
             } else {
@@ -198,14 +198,14 @@ async fn perform<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Leader, task: Follo
         FollowerStep::Truncate(leader_end) => Box::pin(truncate(&log, leader_end)).await,
         FollowerStep::TruncateFullyAndStartAt(offset) => {
             tracing::info!(partition = %log.name, %offset, "begun anew: the leader has nothing before that any more");
-            let begun = log.truncate_fully_and_start_at(offset).await;
+            let begun = truncation::start_over_at(&log, offset).await;
             begun.map_err(|source| StepError::Reset { offset, source })
         }
         FollowerStep::InstallRemote(tail) => {
             // The store may take so long that the replica leaves and returns, even in the same epoch.
             let is_wanted =
                 || is_current(&log) && log.state() != State::Closed && leader.fetcher.borrow().is_installing(key);
-            let installed = log.follow_behind_remote(&tail, &is_wanted).await;
+            let installed = tiered::follow_behind_remote(&log, &tail, &is_wanted).await;
             if !is_wanted() {
                 return;
             }
@@ -239,7 +239,7 @@ async fn perform<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Leader, task: Follo
 
 /// Whether the metadata have named no other leader since the request.
 fn is_followed<S: ShardSys>(log: &PartitionLog<S>, leader_epoch: LeaderEpoch) -> bool {
-    log.machine.borrow().leadership() == Leadership::Theirs(leader_epoch)
+    log.machine().leadership() == Leadership::Theirs(leader_epoch)
 }
 
 async fn append<S: ShardSys>(
@@ -254,22 +254,22 @@ async fn append<S: ShardSys>(
     if may_miss_tombstones(log, &records, offsets) {
         tracing::warn!(partition = %log.name, end = %state_of(log).end,
             "log is older than delete.retention.ms and may keep deleted records, so it is fetched again from its start");
-        return log.truncate_fully_and_start_at(offsets.log_start).await.map_err(StoreError::Reset);
+        return truncation::start_over_at(log, offsets.log_start).await.map_err(StoreError::Reset);
     }
     if let Some(offset) = records.restart_at {
-        log.truncate_fully_and_start_at(offset).await.map_err(StoreError::Reset)?;
+        truncation::start_over_at(log, offset).await.map_err(StoreError::Reset)?;
     } else if offsets.log_start == state_of(log).end {
         // Order: on a full disk, the append begins a new segment if it knows that all records before it are deleted.
         apply(log, offsets);
     }
-    log.machine.borrow_mut().expect_replicated(offsets.high_watermark, shard.sys.recent_wall());
+    log.expect_replicated(offsets.high_watermark);
     let bytes = records.size_bytes();
     let mut must_sync = false;
     let batches = records.into_batches().inspect(|batch| must_sync = must_sync || needs_sync(shard, log, batch));
     let appended = log.append_replicated(batches).await;
     // The next fetch also acknowledges the batches before a failed write.
-    let written = log.machine.borrow().written();
-    if must_sync && !log.writer.sync_below(written).await {
+    let written = log.machine().written();
+    if must_sync && !log.local.sync_below(written).await {
         return Err(StoreError::Sync);
     }
     appended.map_err(StoreError::Append)?;
@@ -288,8 +288,8 @@ fn apply<S: ShardSys>(log: &Rc<PartitionLog<S>>, offsets: LeaderOffsets) {
     }
     let offsets = offsets.applied(state_of(log));
     log.set_replicated(offsets.high_watermark);
-    if offsets.log_start > log.machine.borrow().log_start() {
-        log.raise_log_start(offsets.log_start);
+    if offsets.log_start > log.machine().log_start() {
+        retention::raise_log_start(log, offsets.log_start);
     }
 }
 
@@ -298,11 +298,11 @@ fn apply<S: ShardSys>(log: &Rc<PartitionLog<S>>, offsets: LeaderOffsets) {
 async fn truncate<S: ShardSys>(log: &Rc<PartitionLog<S>>, leader_end: EpochEnd) -> Result<(), StepError> {
     let before = state_of(log);
     let to = {
-        let machine = log.machine.borrow();
+        let machine = log.machine();
         truncation_point(machine.epochs(), machine.log_end(), leader_end)
     };
     tracing::info!(partition = %log.name, offset = %to, end = %before.end, "truncated to match the leader's log");
-    log.truncate_diverged(to).await.map_err(|source| StepError::Truncate { offset: to, source })?;
+    truncation::truncate_diverged(log, to).await.map_err(|source| StepError::Truncate { offset: to, source })?;
     if state_of(log) == before {
         return Err(StepError::NothingToTruncate { leader_end, log: before });
     }

@@ -20,7 +20,7 @@ use crate::storage::PartitionLog;
 
 /// Whether a batch needs a sync that the settings of its log do not ask for.
 pub(crate) fn needs_sync<S: ShardSys>(shard: &Shard<S>, log: &PartitionLog<S>, batch: &Batch) -> bool {
-    if log.topic != TRANSACTION_TOPIC_NAME || log.machine.borrow().settings().is_strict() {
+    if log.topic != TRANSACTION_TOPIC_NAME || log.machine().settings().is_strict() {
         return false;
     }
     let catalog = shard.catalog();

@@ -28,7 +28,7 @@ pub(crate) fn holds_back<S: ShardSys>(shard: &Shard<S>, key: PartitionKey, follo
     let Some(rate) = catalog.broker.replication_rates.leader else { return false };
     !is_in_sync(&catalog, key, follower)
         && is_throttled_leader(shard, &catalog, key)
-        && catalog.start.throttles.to_followers.closed_until(rate, shard.sys.now()).is_some()
+        && shard.node().throttles.to_followers.closed_until(rate, shard.sys.now()).is_some()
 }
 
 /// Counts the bytes sent to a follower.
@@ -38,7 +38,7 @@ pub(crate) fn count_sent<S: ShardSys>(shard: &Shard<S>, sent: impl Iterator<Item
     let throttled = sent.filter(|(key, bytes)| *bytes > 0 && is_throttled_leader(shard, &catalog, *key));
     let bytes: usize = throttled.map(|(_, bytes)| bytes).sum();
     if bytes > 0 {
-        catalog.start.throttles.to_followers.add(rate, bytes as u64, shard.sys.now());
+        shard.node().throttles.to_followers.add(rate, bytes as u64, shard.sys.now());
     }
 }
 
@@ -49,7 +49,7 @@ pub(super) fn held_back_from<S: ShardSys>(
 ) -> Option<(BTreeSet<PartitionKey>, Monotonic)> {
     let catalog = shard.catalog();
     let rate = catalog.broker.replication_rates.follower?;
-    let until = catalog.start.throttles.from_leaders.closed_until(rate, shard.sys.now())?;
+    let until = shard.node().throttles.from_leaders.closed_until(rate, shard.sys.now())?;
     let fetcher = leader.fetcher.borrow();
     // A follower in sync counts as lagging until a new leader has sent its high watermark.
     let lagging = fetcher.lagging().filter(|key| !is_in_sync(&catalog, *key, shard.settings.config.node_id));
@@ -64,15 +64,14 @@ pub(super) fn copies_held_back<S: ShardSys>(
 ) -> Option<(BTreeSet<PartitionKey>, Monotonic)> {
     let catalog = shard.catalog();
     let rate = catalog.broker.replication_rates.moves?;
-    let (directories, now) = (&catalog.start.directories, shard.sys.now());
+    let (directories, now) = (shard.directories(), shard.sys.now());
     // A copy may fall behind again on the live connection, whose long polls cannot keep an even pace.
     let until = if leader.is_for_copies() { Throttle::paced_until } else { Throttle::closed_until };
-    let closed_until = until(&catalog.start.throttles.moves, rate, now);
-    if closed_until.is_none() && !directories.0.iter().any(|directory| directory.pauses_copies()) {
+    let closed_until = until(&shard.node().throttles.moves, rate, now);
+    if closed_until.is_none() && !directories.all().iter().any(|directory| directory.pauses_copies()) {
         return None;
     }
-    let lacks_room =
-        |key| shard.partitions.get(key).is_some_and(|log| directories.0[directories.index_of(&log)].pauses_copies());
+    let lacks_room = |key| shard.partitions.get(key).is_some_and(|log| directories[log.disk()].pauses_copies());
     let fetcher = leader.fetcher.borrow();
     let copies = fetcher.lagging().filter(|key| is_copy(&catalog, *key, shard.settings.config.node_id));
     let held_back = copies.filter(|key| closed_until.is_some() || lacks_room(*key)).collect_set();
@@ -97,12 +96,12 @@ pub(super) fn count_received<S: ShardSys>(shard: &Shard<S>, key: PartitionKey, b
     if let Some(rate) = catalog.broker.replication_rates.follower
         && is_throttled_follower(shard, &catalog, key)
     {
-        catalog.start.throttles.from_leaders.add(rate, bytes as u64, shard.sys.now());
+        shard.node().throttles.from_leaders.add(rate, bytes as u64, shard.sys.now());
     }
     if let Some(rate) = catalog.broker.replication_rates.moves
         && is_copy(&catalog, key, shard.settings.config.node_id)
     {
-        catalog.start.throttles.moves.add(rate, bytes as u64, shard.sys.now());
+        shard.node().throttles.moves.add(rate, bytes as u64, shard.sys.now());
     }
 }
 

@@ -24,11 +24,10 @@ use std::sync::Arc;
 use corelane_core::base::Offset;
 use corelane_core::compact::CompactCollect;
 
-use crate::shard::calls::{GetCheckpointOffsets, LowerCheckpoints};
+use crate::shard::calls::GetCheckpointOffsets;
 use crate::shard::errors::CheckpointError;
-use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::{CheckpointOffsets, CheckpointScope, CheckpointTexts, LogName, LowerEntries, checkpoints};
+use crate::storage::{CheckpointOffsets, CheckpointScope, CheckpointTexts, DiskId, LogName, checkpoints};
 use crate::sys::Class;
 use crate::task_sync::{GroupCommit, Mutex, MutexGuard, Signal, all_of};
 
@@ -75,41 +74,42 @@ impl<S: ShardSys> CheckpointWriter<S> {
     }
 
     /// Notes offsets that the files have, or are about to get.
-    pub(crate) fn note(&self, directory: usize, offsets: impl Iterator<Item = (LogName, Offset)>) {
-        let mut highest = self.directories[directory].highest.borrow_mut();
+    pub(crate) fn note(&self, directory: DiskId, offsets: impl Iterator<Item = (LogName, Offset)>) {
+        let mut highest = self.directories[directory.index()].highest.borrow_mut();
         for (name, offset) in offsets.filter(|(_, offset)| *offset > Offset(0)) {
             highest.entry(name).and_modify(|known| *known = offset.max(*known)).or_insert(offset);
         }
     }
 
     /// Checkpoints the logs of a directory. On success, the durable offsets are at least as new as this call.
-    pub(crate) async fn write(&self, directory: usize, scope: CheckpointScope) -> Result<(), CheckpointError> {
+    pub(crate) async fn write(&self, directory: DiskId, scope: CheckpointScope) -> Result<(), CheckpointError> {
         while !self.are_logs_opened.get() {
             self.logs_opened.next().await;
         }
-        let files = &self.directories[directory];
+        let files = &self.directories[directory.index()];
         let writes = if scope == CheckpointScope::All { &files.writes } else { &files.log_start_writes };
         // New and truncated logs wait for the mutex of the files.
         self.shard.sys.run_as(Class::Light, writes.share(|| self.gather_and_write(directory, scope))).await
     }
 
-    async fn gather_and_write(&self, directory: usize, scope: CheckpointScope) -> Result<(), CheckpointError> {
-        let files = &self.directories[directory];
+    async fn gather_and_write(&self, directory: DiskId, scope: CheckpointScope) -> Result<(), CheckpointError> {
+        let files = &self.directories[directory.index()];
         // Order: offsets that are gathered after the wait are not older than those that were written before.
         let _guard = files.mutex.lock().await;
         if self.shard.stopping.get() {
             return Err(CheckpointError::Stopping);
         }
-        let start = Arc::clone(&self.shard.catalog().start);
-        let root = start.directories.0[directory].path.clone();
+        let directories = self.shard.directories().clone();
+        let root = directories[directory].path.clone();
         let calls = self.shard.all_shards().map(|to| self.shard.call(to, GetCheckpointOffsets(scope)));
         let of_shards = all_of(calls.collect()).await;
         let build = move || {
-            let logs = start.directories.logs_in(directory, &Vec::from_iter(of_shards.into_iter().flatten()));
+            let logs = directories.logs_in(directory, &Vec::from_iter(of_shards.into_iter().flatten()));
             (CheckpointTexts::new(&logs, scope), logs.iter().map(CheckpointOffsets::highest).collect_map())
         };
         let (texts, highest) = self.shard.sys.spawn_blocking(build).await;
-        let written = self.shard.open_files.retry(&self.shard.sys, || texts.write(&self.shard.sys, &root)).await;
+        let written =
+            self.shard.storage.open_files.retry(&self.shard.sys, || texts.write(&self.shard.sys, &root)).await;
         if written.is_ok() && scope == CheckpointScope::All {
             files.highest.replace(highest);
         } else {
@@ -120,29 +120,16 @@ impl<S: ShardSys> CheckpointWriter<S> {
     }
 
     /// Lowers the entries that lie beyond the ends of these logs. Touches no file if there are none.
-    pub(crate) async fn lower(&self, directory: usize, mut ends: Vec<(LogName, Offset)>) -> io::Result<()> {
-        let files = &self.directories[directory];
+    pub(crate) async fn lower(&self, directory: DiskId, mut ends: Vec<(LogName, Offset)>) -> io::Result<()> {
+        let files = &self.directories[directory.index()];
         let _guard = files.mutex.lock().await;
         ends.retain(|(name, end)| files.highest.borrow().get(name).is_some_and(|highest| highest > end));
         if ends.is_empty() {
             return Ok(());
         }
-        let start = Arc::clone(&self.shard.catalog().start);
-        let lower = || checkpoints::lower(&self.shard.sys, &start.directories.0[directory].path, &ends);
-        self.shard.open_files.retry(&self.shard.sys, lower).await?;
+        let lower = || checkpoints::lower(&self.shard.sys, &self.shard.directories()[directory].path, &ends);
+        self.shard.storage.open_files.retry(&self.shard.sys, lower).await?;
         files.highest.borrow_mut().extend(ends);
         Ok(())
     }
-}
-
-/// Returns the callback with which a log asks shard 0 to lower its checkpoint entries.
-pub(crate) fn lower_entries<S: ShardSys>(shard: &Rc<Shard<S>>, directory: usize) -> LowerEntries {
-    let weak = Rc::downgrade(shard);
-    Rc::new(move |name, end| {
-        let shard = weak.upgrade();
-        Box::pin(async move {
-            let shard = shard.ok_or_else(|| io::Error::other("the broker has stopped"))?;
-            shard.call(FIRST_SHARD, LowerCheckpoints(directory, vec![(name, end)])).await
-        })
-    })
 }

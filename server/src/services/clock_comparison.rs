@@ -29,7 +29,7 @@ const DESCRIBE_CONFIGS_VERSION: i16 = 4;
 /// Runs on shard 0 of a node in a cluster, until it stops.
 pub(crate) async fn run<S: ShardSys>(shard: Rc<Shard<S>>) {
     let sys = &shard.sys;
-    let shared = Arc::clone(&shard.catalog().start.retention_clock);
+    let shared = Arc::clone(&shard.node().storage.retention_clock);
     let give_up_at = sys.now().plus_ms(UNCONFIRMED_CLOCK_MS_MAX);
     let mut retry_ms = CLOCK_RETRY_MS;
     while !shard.stopping.get() {

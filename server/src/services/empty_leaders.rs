@@ -16,7 +16,7 @@ use corelane_core::partition::Leadership;
 
 use super::Services;
 use crate::shard::ShardSys;
-use crate::storage::{PartitionLog, State};
+use crate::storage::{PartitionLog, State, tiered};
 use crate::sys::Class;
 
 /// The recovery state of a leader that was elected in sync (KIP-704).
@@ -44,10 +44,9 @@ impl<S: ShardSys> Services<S> {
     }
 
     fn may_lack_history(&self, log: &PartitionLog<S>, epoch: LeaderEpoch) -> bool {
-        let catalog = self.shard.catalog();
-        if log.machine.borrow().log_end() == Offset(0) {
+        if log.machine().log_end() == Offset(0) {
             // No other process has led a partition that was created while this one ran, and is in its first epoch.
-            return epoch > LeaderEpoch(0) || catalog.start.log_locations.get(log.key).is_of_start;
+            return epoch > LeaderEpoch(0) || self.shard.node().storage.locations.get(log.key).is_of_start;
         }
         // A replica that was in sync is empty because its records are deleted. Later offsets in the store are those
         // that an unclean election has left aside.
@@ -64,7 +63,7 @@ impl<S: ShardSys> Services<S> {
         let sys = &self.shard.sys;
         let is_wanted = || {
             log.awaits_remote_history()
-                && log.machine.borrow().leadership() == Leadership::Ours(epoch)
+                && log.machine().leadership() == Leadership::Ours(epoch)
                 && matches!(log.state(), State::Serving | State::Paused)
                 && !self.shard.stopping.get()
         };
@@ -73,7 +72,7 @@ impl<S: ShardSys> Services<S> {
         // Order: the role change that has begun this task ends first.
         sys.yield_now().await;
         while is_wanted() {
-            match log.lead_behind_remote(&is_wanted).await {
+            match tiered::lead_behind_remote(&log, &is_wanted).await {
                 _ if !is_wanted() => return,
                 Ok(()) => {
                     log.end_seeking_history();

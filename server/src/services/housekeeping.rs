@@ -16,10 +16,12 @@ use crate::replication::compaction::cleaned_by_others;
 use crate::shard::calls::WriteCheckpoints;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::{CheckpointScope, CleaningLimits, DirtyLog, PartitionLog, key_bytes_for};
+use crate::storage::{
+    CheckpointScope, CleaningLimits, DirtyLog, DiskId, PartitionLog, compaction, cut_records, key_bytes_for, retention,
+};
 
 /// Periodically deletes segments that exceed the retention limits or lie below the log start offset.
-pub(crate) async fn retain<S: ShardSys>(services: Rc<Services<S>>, directory: usize) {
+pub(crate) async fn retain<S: ShardSys>(services: Rc<Services<S>>, directory: DiskId) {
     let shard = &services.shard;
     let LogCleanupConfig { initial_delay_ms, retention_interval_ms, .. } = shard.settings.config.log_cleanup();
     await_retention(shard, directory, initial_delay_ms).await;
@@ -37,10 +39,10 @@ pub(crate) async fn retain<S: ShardSys>(services: Rc<Services<S>>, directory: us
 }
 
 /// Waits for `ms`, or only a moment while the disk is full. The logs that fill it may not be those that wait for room.
-async fn await_retention<S: ShardSys>(shard: &Shard<S>, directory: usize, ms: u64) {
+async fn await_retention<S: ShardSys>(shard: &Shard<S>, directory: DiskId, ms: u64) {
     let due = shard.sys.now().plus_ms(ms);
     loop {
-        let was_full = shard.catalog().start.directories.0.get(directory).is_some_and(|it| it.needs_room());
+        let was_full = shard.directories().get(directory).is_some_and(|it| it.needs_room());
         shard.sys.sleep_until(due.min(shard.sys.now().plus_ms(RESUME_INTERVAL_MS))).await;
         if was_full || shard.sys.now() >= due {
             return;
@@ -50,16 +52,16 @@ async fn await_retention<S: ShardSys>(shard: &Shard<S>, directory: usize, ms: u6
 
 async fn retain_log<S: ShardSys>(services: &Services<S>, log: &Rc<PartitionLog<S>>) {
     if !services.shard.awaits_settings_of(log.key.topic)
-        && let Err(error) = log.apply_retention().await
+        && let Err(error) = retention::apply(log).await
     {
         tracing::warn!(partition = %log.name, %error, "old segments could not be deleted");
     }
     services.following.report_log_start(log);
-    log.expire_cut_files().await;
+    cut_records::expire(log).await;
 }
 
 /// Compacts logs until the node stops.
-pub(crate) async fn clean<S: ShardSys>(services: Rc<Services<S>>, directory: usize) {
+pub(crate) async fn clean<S: ShardSys>(services: Rc<Services<S>>, directory: DiskId) {
     let shard = &services.shard;
     while !shard.stopping.get() {
         let config = shard.catalog().broker.log_cleanup();
@@ -72,7 +74,7 @@ pub(crate) async fn clean<S: ShardSys>(services: Rc<Services<S>>, directory: usi
 
 /// Cleans the logs that are due, the dirtiest first. They share the search and the checkpoint, which both visit all
 /// partitions. Returns whether a log was cleaned.
-async fn clean_round<S: ShardSys>(services: &Services<S>, directory: usize, config: &LogCleanupConfig) -> bool {
+async fn clean_round<S: ShardSys>(services: &Services<S>, directory: DiskId, config: &LogCleanupConfig) -> bool {
     let shard = &services.shard;
     let dirty_logs = dirty_logs(shard, directory).await;
     if dirty_logs.is_empty() {
@@ -97,13 +99,13 @@ async fn clean_round<S: ShardSys>(services: &Services<S>, directory: usize, conf
 
 async fn clean_log<S: ShardSys>(
     services: &Services<S>,
-    directory: usize,
+    directory: DiskId,
     log: &Weak<PartitionLog<S>>,
     dirty: DirtyLog,
     config: &LogCleanupConfig,
 ) -> bool {
     let shard = &services.shard;
-    let permits = Arc::clone(&shard.catalog().start.cleaning_permits);
+    let permits = Arc::clone(&shard.node().storage.cleaning_permits);
     let buffer_bytes = shard.settings.cleaner_bytes(&shard.catalog().broker);
     let wanted_bytes = key_bytes_for(dirty.cleanable, config.key_load).min(buffer_bytes);
     let permit = permits.take(&shard.sys, wanted_bytes, buffer_bytes).await;
@@ -115,10 +117,11 @@ async fn clean_log<S: ShardSys>(
         permits: Arc::clone(&permits),
         cleaned_by_others: cleaned_by_others(shard, &log).await,
     };
-    if !is_in(shard, directory, &log) || shard.awaits_settings_of(log.key.topic) {
+    // A log may move during a round. The round's checkpoint then lacks its recovery point.
+    if log.disk() != directory || shard.awaits_settings_of(log.key.topic) {
         return false;
     }
-    let cleaned = log.clean(limits).await;
+    let cleaned = compaction::clean(&log, limits).await;
     // Retention skips a log while it is being cleaned.
     retain_log(services, &log).await;
     match cleaned {
@@ -130,14 +133,14 @@ async fn clean_log<S: ShardSys>(
     }
 }
 
-async fn dirty_logs<S: ShardSys>(shard: &Shard<S>, directory: usize) -> Vec<(Weak<PartitionLog<S>>, DirtyLog)> {
+async fn dirty_logs<S: ShardSys>(shard: &Shard<S>, directory: DiskId) -> Vec<(Weak<PartitionLog<S>>, DirtyLog)> {
     let mut found = Vec::new();
     for log in logs_in(shard, directory).await {
         shard.sys.pace().await;
-        if !is_in(shard, directory, &log) {
+        if log.disk() != directory {
             continue;
         }
-        match log.dirty().await {
+        match compaction::dirty(&log).await {
             Ok(dirty) => found.extend(dirty.map(|dirty| (Rc::downgrade(&log), dirty))),
             Err(error) => {
                 tracing::warn!(partition = %log.name, %error, "log could not be looked at")
@@ -154,7 +157,7 @@ async fn dirty_logs<S: ShardSys>(shard: &Shard<S>, directory: usize) -> Vec<(Wea
 pub(crate) async fn expire_producers<S: ShardSys>(shard: Rc<Shard<S>>) {
     loop {
         shard.sys.sleep_until(shard.sys.now().plus_ms(PRODUCER_ROUND_MS)).await;
-        shard.catalog().start.producer_total.allow_warning();
+        shard.node().storage.producer_total.allow_warning();
         for (_, log) in &shard.partitions.all() {
             shard.sys.pace_small_step().await;
             log.expire_producers().await;
@@ -162,17 +165,11 @@ pub(crate) async fn expire_producers<S: ShardSys>(shard: Rc<Shard<S>>) {
     }
 }
 
-/// A log may move during a round. The round's checkpoint then lacks its recovery point.
-fn is_in<S: ShardSys>(shard: &Shard<S>, directory: usize, log: &PartitionLog<S>) -> bool {
-    shard.catalog().start.directories.index_of(log) == directory
-}
-
-async fn logs_in<S: ShardSys>(shard: &Shard<S>, directory: usize) -> Vec<Rc<PartitionLog<S>>> {
-    let catalog = shard.catalog();
+async fn logs_in<S: ShardSys>(shard: &Shard<S>, directory: DiskId) -> Vec<Rc<PartitionLog<S>>> {
     let mut logs = Vec::new();
     for (_, log) in &shard.partitions.all() {
         shard.sys.pace_small_step().await;
-        logs.extend((catalog.start.directories.index_of(log) == directory).then(|| Rc::clone(log)));
+        logs.extend((log.disk() == directory).then(|| Rc::clone(log)));
     }
     logs
 }

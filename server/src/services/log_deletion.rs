@@ -19,7 +19,9 @@ use super::slow_logs::{class_for, in_paced_task, while_progressing};
 use crate::catalog::{Catalog, Topic};
 use crate::shard::ShardSys;
 use crate::shard::partitions::{OpenFailure, UnopenedLog};
-use crate::storage::{Fate, PartitionKey, PartitionLog, State, is_unusable_log, remove_tree, retire_refused};
+use crate::storage::{
+    DiskId, Fate, LogDirectories, PartitionKey, PartitionLog, State, is_unusable_log, remove_tree, retire_refused,
+};
 use crate::sys::Class;
 
 /// A log that has left its shard, and whose directory is still to be renamed.
@@ -42,11 +44,11 @@ enum Files<S: ShardSys> {
 }
 
 impl<S: ShardSys> Files<S> {
-    fn refused(catalog: &Catalog, directory_index: usize, topic: &Topic, key: PartitionKey) -> Self {
+    fn refused(directories: &LogDirectories, disk: DiskId, topic: &Topic, key: PartitionKey) -> Self {
         let name = (topic.image.name.to_string(), key.index);
         let mut roots = Vec::new();
-        for (index, directory) in catalog.start.directories.online() {
-            if index == directory_index || directory.shared.duplicates.contains(&name) {
+        for (index, directory) in directories.online() {
+            if index == disk || directory.shared.duplicates.contains(&name) {
                 directory.shared.duplicates.remove(&name);
                 roots.push(directory.path.clone());
             }
@@ -90,19 +92,21 @@ impl<S: ShardSys> Services<S> {
     }
 
     fn begin_deletion(&self, before: &Catalog, key: PartitionKey, has_moved: bool) -> Option<Deletion<S>> {
-        let (log, start) = (self.shard.partitions.remove(key), &before.start);
+        let log = self.shard.partitions.remove(key);
         if self.shard.partitions.end_opening(key) {
             // The task that opens the log calls `delete_late`.
             self.shard.partitions.deletions.begin(key);
-            start.names_in_deletion.add(before.topic_by_id(key.topic)?.partition_name(key.index));
+            self.shard.node().logs.names_in_deletion.add(before.topic_by_id(key.topic)?.partition_name(key.index));
             return None;
         }
-        start.refused_logs.remove(&key);
-        start.log_locations.remove(key);
-        start.log_moves.cancel(key);
+        self.shard.node().logs.refused.remove(&key);
+        self.shard.node().storage.locations.remove(key);
+        self.shard.node().storage.moves.cancel(key);
         let log = log?;
         let is_offline = match &log {
-            Ok(log) => log.state() == State::Fenced || log.is_refused() || start.directories.is_broken_under(log),
+            Ok(log) => {
+                log.state() == State::Fenced || log.is_refused() || self.shard.directories()[log.disk()].is_broken()
+            }
             Err(unopened) => unopened.cause == OpenFailure::Content,
         };
         let (name, files) = match log {
@@ -112,27 +116,25 @@ impl<S: ShardSys> Services<S> {
             }
             // The next topic of that name would be refused for the same files, and a full disk needs their space.
             Err(
-                UnopenedLog { directory_index, cause: OpenFailure::Content | OpenFailure::Lost, .. }
-                | UnopenedLog { directory_index, lacks_space: true, .. },
+                UnopenedLog { disk, cause: OpenFailure::Content | OpenFailure::Lost, .. }
+                | UnopenedLog { disk, lacks_space: true, .. },
             ) => {
                 let topic = before.topic_by_id(key.topic)?;
-                (topic.partition_name(key.index), Files::refused(before, directory_index, topic, key))
+                (topic.partition_name(key.index), Files::refused(self.shard.directories(), disk, topic, key))
             }
             Err(_) => return None,
         };
         self.shard.partitions.deletions.begin(key);
-        start.names_in_deletion.add(name.clone());
+        self.shard.node().logs.names_in_deletion.add(name.clone());
         Some(Deletion { key, name, files, is_kept: has_moved && is_offline })
     }
 
     /// Deletes a log that left the shard while it was being opened.
     pub(super) fn delete_late(self: &Rc<Self>, key: PartitionKey, topic: &Topic, opened: Opened<S>) {
-        self.shard.catalog().start.log_locations.remove(key);
+        self.shard.node().storage.locations.remove(key);
         let files = match opened {
             Ok(log) => self.close_files(log),
-            Err((directory_index, error)) if is_unusable_log(&error) => {
-                Files::refused(&self.shard.catalog(), directory_index, topic, key)
-            }
+            Err((disk, error)) if is_unusable_log(&error) => Files::refused(self.shard.directories(), disk, topic, key),
             Err(_) => Files::Unopened,
         };
         let name = topic.partition_name(key.index);
@@ -141,7 +143,7 @@ impl<S: ShardSys> Services<S> {
     }
 
     fn close_files(&self, log: Rc<PartitionLog<S>>) -> Files<S> {
-        self.shard.directories[self.shard.catalog().start.directories.index_of(&log)].remove_log();
+        self.shard.storage.disk(log.disk()).remove_log();
         log.close_as_deleted();
         Files::Open(log)
     }
@@ -153,7 +155,7 @@ impl<S: ShardSys> Services<S> {
         let mut renamed = Vec::new();
         match files {
             Files::Open(log) => {
-                let index = self.shard.catalog().start.directories.index_of(&log);
+                let index = log.disk();
                 let is_awaited =
                     || self.shard.catalog().topic_by_name(&log.topic).is_some_and(|it| it.image.id != key.topic);
                 let retired = log.retire(self.shard.partitions.error_for_absent(key), fate);
@@ -166,7 +168,7 @@ impl<S: ShardSys> Services<S> {
             }
             Files::Unopened => {}
         }
-        self.shard.catalog().start.names_in_deletion.remove(&name);
+        self.shard.node().logs.names_in_deletion.remove(&name);
         self.shard.partitions.deletions.end(key);
         for renamed in renamed {
             match renamed {

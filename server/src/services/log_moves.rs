@@ -1,4 +1,4 @@
-//! Queues and runs the [moves](crate::storage::moves) of a shard's logs between data directories.
+//! Queues and runs the moves of a shard's logs between data directories.
 
 use std::io;
 use std::rc::Rc;
@@ -10,16 +10,14 @@ use corelane_core::limits::{
     HOUSEKEEPING_INTERVAL_MS, LOG_MOVE_REST_BYTES, LOG_MOVE_REST_BYTES_MAX, MOVE_MARGIN_BYTES,
 };
 
-use super::checkpoint_writer::lower_entries;
-use crate::catalog::StartFacts;
 use crate::error_hints::WithRemedy;
 use crate::shard::calls::{MoveLog, RunMove, WriteCheckpoints};
 use crate::shard::partitions::OpenFailure;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::{
-    CheckpointScope, Location, LogCopy, LogDirectory, LogMove, MoveError, MoveFolder, MoveId, PartitionLog, State,
-    SwitchError, Target,
+    CheckpointScope, DiskId, Location, LogCopy, LogDirectory, LogMove, MoveError, MoveFolder, MoveId, NodeStorage,
+    PartitionLog, State, SwitchError, begin_move,
 };
 use crate::sys::Class;
 use crate::task_sync::first_of;
@@ -27,32 +25,32 @@ use crate::task_sync::first_of;
 /// Serves [`Shard::move_log`] on the log's owner.
 pub(crate) async fn request<S: ShardSys>(shard: &Rc<Shard<S>>, call: MoveLog) -> Result<(), MoveError> {
     let MoveLog(key, target, rate) = call;
-    let start = Arc::clone(&shard.catalog().start);
-    let directory = start.directories.0.get(target).filter(|it| it.has_partitions).ok_or(MoveError::Offline)?;
+    let storage = &shard.node().storage;
+    let directory = storage.directories.get(target).filter(|it| it.has_partitions).ok_or(MoveError::Offline)?;
     let found = shard.partitions.get(key);
     let has_failed = shard.partitions.open_failure(key).is_some_and(|cause| cause != OpenFailure::Busy);
     if found.as_ref().map_or(has_failed, |log| log.is_refused()) {
         return Err(MoveError::Offline);
     }
     // A cancellation waits for no disk.
-    let is_elsewhere = found.is_some_and(|log| start.directories.index_of(&log) != target);
+    let is_elsewhere = found.is_some_and(|log| log.disk() != target);
     let space = if is_elsewhere { directory.space(&shard.sys).await } else { None };
     let log = shard.partitions.get(key).filter(|_| !shard.stopping.get()).ok_or(MoveError::NotHere)?;
-    let pending = start.log_moves.pending(key);
-    if start.directories.index_of(&log) == target {
+    let pending = storage.moves.pending(key);
+    if log.disk() == target {
         if let Some((id, _)) = pending {
-            start.log_moves.end(id);
+            storage.moves.end(id);
             log.end_listing();
             tracing::info!(partition = %log.name, "move to another data directory cancelled");
         }
         return Ok(());
     }
     if let Some((id, _)) = pending.filter(|(_, it)| it.target == target) {
-        start.log_moves.update(id, &|it| it.rate = rate);
+        storage.moves.update(id, &|it| it.rate = rate);
         return Ok(());
     }
-    check_ends(&log, &start.directories.0[start.directories.index_of(&log)], directory)?;
-    let needed_bytes = size_of_log(&log).0 + start.log_moves.incoming_bytes(target) + MOVE_MARGIN_BYTES;
+    check_ends(&log, &storage.directories[log.disk()], directory)?;
+    let needed_bytes = size_of_log(&log).0 + storage.moves.incoming_bytes(target) + MOVE_MARGIN_BYTES;
     if space.ok_or(MoveError::Offline)?.usable_bytes.saturating_sub(directory.floor_bytes()) < needed_bytes {
         return Err(MoveError::NoRoom);
     }
@@ -63,11 +61,11 @@ pub(crate) async fn request<S: ShardSys>(shard: &Rc<Shard<S>>, call: MoveLog) ->
 /// Begins the copies again that a crash has interrupted.
 pub(crate) async fn resume<S: ShardSys>(shard: &Shard<S>) {
     let catalog = shard.catalog();
-    for (key, target) in catalog.start.log_moves.take_interrupted() {
+    for (key, target) in shard.node().storage.moves.take_interrupted() {
         if let Err(error) = shard.move_log(key, target, None).await
             && let Some(topic) = catalog.topic_by_id(key.topic)
         {
-            warn_of_failure(&topic.partition_name(key.index), &catalog.start.directories.0[target], &error);
+            warn_of_failure(&topic.partition_name(key.index), &shard.directories()[target], &error);
         }
     }
 }
@@ -96,25 +94,25 @@ fn check_ends<S: ShardSys>(
 
 /// The bytes and the offsets of a log.
 fn size_of_log<S: ShardSys>(log: &PartitionLog<S>) -> (u64, u64) {
-    let machine = log.machine.borrow();
+    let machine = log.machine();
     (machine.segments().iter().map(|it| it.bytes).sum(), (machine.log_end() - machine.local_start()).unsigned_abs())
 }
 
-fn enqueue<S: ShardSys>(shard: &Rc<Shard<S>>, log: &PartitionLog<S>, target: usize, rate: Option<u64>) {
-    let start = Arc::clone(&shard.catalog().start);
+fn enqueue<S: ShardSys>(shard: &Rc<Shard<S>>, log: &PartitionLog<S>, target: DiskId, rate: Option<u64>) {
+    let storage = &shard.node().storage;
     let (bytes, offsets) = size_of_log(log);
-    let source = start.directories.index_of(log);
+    let source = log.disk();
     let owner = shard.sys.shard();
     let new = LogMove { owner, source, target, rate, bytes, copied_bytes: 0, offsets, is_switched: false };
-    if start.log_moves.add(log.key, new) {
+    if storage.moves.add(log.key, new) {
         run_queue(shard);
     }
 }
 
 fn run_queue<S: ShardSys>(shard: &Rc<Shard<S>>) {
     let caller = Rc::clone(shard);
-    let moves = Arc::clone(&shard.catalog().start.log_moves);
     shard.sys.spawn_as(Class::Background, "log moves", async move {
+        let moves = &caller.node().storage.moves;
         while let Some((id, owner)) = moves.next() {
             caller.sys.pace().await;
             first_of(caller.call(owner, RunMove(id)), watch(&caller, id)).await;
@@ -125,11 +123,11 @@ fn run_queue<S: ShardSys>(shard: &Rc<Shard<S>>) {
 
 /// Lets other moves pass whenever this one hangs. Never returns.
 async fn watch<S: ShardSys>(shard: &Rc<Shard<S>>, id: MoveId) {
-    let start = Arc::clone(&shard.catalog().start);
+    let storage = &shard.node().storage;
     loop {
         shard.sys.sleep_until(shard.sys.now().plus_ms(HOUSEKEEPING_INTERVAL_MS)).await;
-        if let Some(target) = start.log_moves.note_idle(id, HOUSEKEEPING_INTERVAL_MS) {
-            tracing::warn!(to = %start.directories.0[target].path.display(),
+        if let Some(target) = storage.moves.note_idle(id, HOUSEKEEPING_INTERVAL_MS) {
+            tracing::warn!(to = %storage.directories[target].path.display(),
                 "a move between data directories waits for a disk; moves to other directories go first");
             run_queue(shard);
         }
@@ -140,13 +138,13 @@ async fn watch<S: ShardSys>(shard: &Rc<Shard<S>>, id: MoveId) {
 pub(crate) async fn run<S: ShardSys>(shard: &Rc<Shard<S>>, id: MoveId) {
     // The last move of this log may still have its source.
     shard.partitions.moves.ended(&id.key).await;
-    let start = Arc::clone(&shard.catalog().start);
-    let wanted = start.log_moves.pending(id.key).filter(|(current, _)| *current == id);
+    let storage = &shard.node().storage;
+    let wanted = storage.moves.pending(id.key).filter(|(current, _)| *current == id);
     let Some((log, (_, LogMove { source, target, bytes, .. }))) = shard.partitions.get(id.key).zip(wanted) else {
-        return start.log_moves.end(id);
+        return storage.moves.end(id);
     };
     shard.partitions.moves.begin(id.key);
-    let running = Move { shard: Rc::clone(shard), start, log, id, source, target };
+    let running = Move { shard: Rc::clone(shard), storage: Arc::clone(storage), log, id, source, target };
     tracing::info!(partition = %running.log.name, from = %running.source().path.display(),
         to = %running.target().path.display(), bytes, "moving a log to another data directory");
     match running.copy_until_switched().await {
@@ -157,29 +155,29 @@ pub(crate) async fn run<S: ShardSys>(shard: &Rc<Shard<S>>, id: MoveId) {
 
 struct Move<S: ShardSys> {
     shard: Rc<Shard<S>>,
-    start: Arc<StartFacts>,
+    storage: Arc<NodeStorage>,
     log: Rc<PartitionLog<S>>,
     id: MoveId,
-    source: usize,
-    target: usize,
+    source: DiskId,
+    target: DiskId,
 }
 
 impl<S: ShardSys> Move<S> {
     fn source(&self) -> &LogDirectory {
-        &self.start.directories.0[self.source]
+        &self.storage.directories[self.source]
     }
 
     fn target(&self) -> &LogDirectory {
-        &self.start.directories.0[self.target]
+        &self.storage.directories[self.target]
     }
 
     fn entry(&self) -> Option<LogMove> {
-        self.start.log_moves.update(self.id, &|_| {})
+        self.storage.moves.update(self.id, &|_| {})
     }
 
     fn end(&self) {
         self.log.end_listing();
-        self.start.log_moves.end(self.id);
+        self.storage.moves.end(self.id);
         self.shard.partitions.moves.end(self.id.key);
     }
 
@@ -199,12 +197,11 @@ impl<S: ShardSys> Move<S> {
             if let Err(error) = self.check() {
                 break error;
             }
-            if let Err(error) = sys.run_as(Class::Light, self.log.begin_move()).await {
+            if let Err(error) = sys.run_as(Class::Light, begin_move(&self.log)).await {
                 self.log.end_move();
                 break error;
             }
-            let credit = self.shard.directories[self.target].credit(self.target(), sys.shards());
-            let mut copy = LogCopy::new(&self.log, &self.target().path, credit);
+            let mut copy = LogCopy::new(&self.log, self.shard.storage.disk(self.target));
             let outcome = self.copy_and_switch(&mut copy).await;
             self.log.end_move();
             let error = match outcome {
@@ -231,14 +228,8 @@ impl<S: ShardSys> Move<S> {
         // Appends need not wait for the copy of the records that came meanwhile.
         copy.begin_pass().await?;
         while copy.step().await?.is_some() {}
-        let target = Target {
-            index: self.target,
-            folders: self.start.directories.0.iter().map(|it| it.path.join(&self.log.name)).collect(),
-            journal: self.target().uses_journal.then(|| Rc::clone(&self.shard.journals[self.target])),
-            lower_entries: lower_entries(&self.shard, self.target),
-        };
         let check = || self.check().map(drop);
-        self.shard.sys.run_as(Class::Light, copy.switch(target, &check, &|| self.note_switched())).await
+        self.shard.sys.run_as(Class::Light, copy.switch(&check, &|| self.note_switched())).await
     }
 
     /// Gets the log into the target's checkpoints. A write lists all logs, so it serves the waiting moves too.
@@ -254,11 +245,11 @@ impl<S: ShardSys> Move<S> {
     }
 
     /// Visits the logs of this shard that are to move to the same target.
-    async fn for_each_incoming(&self, visit: fn(&PartitionLog<S>, usize)) {
-        for (key, _) in self.start.log_moves.list() {
+    async fn for_each_incoming(&self, visit: fn(&PartitionLog<S>, DiskId)) {
+        for (key, _) in self.storage.moves.list() {
             self.shard.sys.pace_small_step().await;
             if let Some(log) = self.shard.partitions.get(key)
-                && self.start.log_moves.pending(key).is_some_and(|(_, it)| it.target == self.target)
+                && self.storage.moves.pending(key).is_some_and(|(_, it)| it.target == self.target)
             {
                 visit(&log, self.target);
             }
@@ -274,11 +265,11 @@ impl<S: ShardSys> Move<S> {
             while let Some(piece_bytes) = copy.step().await? {
                 let (bytes, offsets) = size_of_log(&self.log);
                 let copied_bytes = copy.copied_bytes();
-                self.start.log_moves.update(self.id, &|it| *it = LogMove { bytes, copied_bytes, offsets, ..*it });
+                self.storage.moves.update(self.id, &|it| *it = LogMove { bytes, copied_bytes, offsets, ..*it });
                 paid_until = self.throttle(paid_until, piece_bytes).await?;
             }
-            let written = self.log.machine.borrow().written();
-            self.log.writer.sync_below(written).await;
+            let written = self.log.machine().written();
+            self.log.local.sync_below(written).await;
             copy.begin_pass().await?;
             let rest_bytes = copy.due_bytes();
             if rest_bytes < LOG_MOVE_REST_BYTES || (pass_bytes..LOG_MOVE_REST_BYTES_MAX).contains(&rest_bytes) {
@@ -294,7 +285,7 @@ impl<S: ShardSys> Move<S> {
             if self.log.is_copy_outdated() {
                 return Err(io::ErrorKind::Interrupted.into());
             }
-            let rate = rates.into_iter().flatten().min().unwrap_or(u64::MAX) / self.start.log_moves.copying().max(1);
+            let rate = rates.into_iter().flatten().min().unwrap_or(u64::MAX) / self.storage.moves.copying().max(1);
             let due = Monotonic(since.0 + bytes * 1_000_000_000 / rate.max(1));
             let now = self.shard.sys.now();
             if due <= now {
@@ -306,18 +297,18 @@ impl<S: ShardSys> Move<S> {
     }
 
     fn note_switched(&self) {
-        let Self { shard, start, log, .. } = self;
+        let Self { shard, storage, log, .. } = self;
         if log.state() == State::Closed {
             return;
         }
-        shard.directories[self.source].remove_log();
-        shard.directories[self.target].add_log();
-        start.log_locations.set(log.key, Location { directory: Some(self.target), ..Location::default() });
+        shard.storage.disk(self.source).remove_log();
+        shard.storage.disk(self.target).add_log();
+        storage.locations.set(log.key, Location { directory: Some(self.target), ..Location::default() });
         // The task that reports directories looks at the logs again.
-        start.late_openings.fetch_add(1, Ordering::Release);
-        if start.log_moves.update(self.id, &|it| it.is_switched = true).is_none() {
+        shard.node().logs.late_openings.fetch_add(1, Ordering::Release);
+        if storage.moves.update(self.id, &|it| it.is_switched = true).is_none() {
             // The move was cancelled or replaced during its commit, and that request was accepted.
-            let (wanted, rate) = start.log_moves.cancel(log.key).map_or((self.source, None), |it| (it.target, it.rate));
+            let (wanted, rate) = storage.moves.cancel(log.key).map_or((self.source, None), |it| (it.target, it.rate));
             if wanted != self.target {
                 enqueue(shard, log, wanted, rate);
             }

@@ -21,7 +21,6 @@ use corelane_core::limits::LOGS_AT_ONCE_MAX;
 use corelane_core::protocol::ErrorCode;
 
 use super::Services;
-use super::checkpoint_writer::lower_entries;
 use super::lost_logs::{self, is_unreported_loss};
 use super::slow_logs::{class_for, in_paced_task, while_progressing};
 use crate::catalog::{Catalog, Topic};
@@ -32,14 +31,14 @@ use crate::shard::calls::LowerCheckpoints;
 use crate::shard::partitions::{OpenFailure, UnopenedLog};
 use crate::shard::topology::FIRST_SHARD;
 use crate::storage::{
-    Location, OpenOptions, PartitionKey, PartitionLog, VerifyWithCoordinator, has_log, has_lost_journal,
-    is_unusable_log, open_partition_log, report_unusable_log, unless_stalled, unusable, unusable_log,
+    DiskId, Location, LogHooks, OpenOptions, PartitionKey, PartitionLog, VerifyWithCoordinator, has_log,
+    has_lost_journal, is_unusable_log, report_unusable_log, unless_stalled, unusable, unusable_log,
 };
 use crate::sys::Class;
 use crate::task_sync::{all_of, for_each_at_most};
 
-/// A log, or the index of its data directory and why it could not be opened.
-pub(super) type Opened<S> = Result<Rc<PartitionLog<S>>, (usize, io::Error)>;
+/// A log, or its data directory and why it could not be opened.
+pub(super) type Opened<S> = Result<Rc<PartitionLog<S>>, (DiskId, io::Error)>;
 
 type Wanted = Vec<(PartitionKey, Arc<Topic>)>;
 
@@ -62,7 +61,7 @@ impl<S: ShardSys> Services<S> {
     /// Opens or creates the logs of partitions, and serves them. Requests for a log that cannot be opened are refused,
     /// and the broker logs the cause. The caller holds the mutex of publications, and gives the logs their roles.
     pub(super) async fn open_logs(self: &Rc<Self>, catalog: &Arc<Catalog>, wanted: Wanted) {
-        let wanted = self.begin_openings(catalog, wanted).await;
+        let wanted = self.begin_openings(wanted).await;
         if !wanted.is_empty() {
             Rc::clone(self).open_all(Arc::clone(catalog), wanted, false).await;
         }
@@ -70,7 +69,7 @@ impl<S: ShardSys> Services<S> {
 
     /// Opens logs late from the beginning. The caller holds the mutex of publications.
     pub(super) async fn open_in_background(self: &Rc<Self>, catalog: &Arc<Catalog>, wanted: Wanted) {
-        let wanted = self.begin_openings(catalog, wanted).await;
+        let wanted = self.begin_openings(wanted).await;
         if !wanted.is_empty() {
             let openings = Rc::clone(self).open_all(Arc::clone(catalog), wanted, true);
             // This task takes the mutex of publications, and gives the logs their roles.
@@ -121,21 +120,21 @@ impl<S: ShardSys> Services<S> {
         Attempt { key, topic, opened }
     }
 
-    async fn begin_openings(&self, catalog: &Catalog, wanted: Wanted) -> Wanted {
+    async fn begin_openings(&self, wanted: Wanted) -> Wanted {
         let mut begun = Vec::with_capacity(wanted.len());
         for (key, topic) in wanted {
             self.shard.sys.pace_small_step().await;
-            begun.extend(self.begin_opening(catalog, key, &topic).then_some((key, topic)));
+            begun.extend(self.begin_opening(key, &topic).then_some((key, topic)));
         }
         begun
     }
 
     /// Returns false if the log of a deleted topic still has the name.
-    fn begin_opening(&self, catalog: &Catalog, key: PartitionKey, topic: &Topic) -> bool {
+    fn begin_opening(&self, key: PartitionKey, topic: &Topic) -> bool {
         let name = topic.partition_name(key.index);
-        if catalog.start.names_in_deletion.contains(&name) {
+        if self.shard.node().logs.names_in_deletion.contains(&name) {
             let message = "the log of a deleted topic still has this name; the broker tries again each second";
-            self.log_not_opened(key, &name, 0, &io::Error::new(io::ErrorKind::ResourceBusy, message));
+            self.log_not_opened(key, &name, DiskId::METADATA, &io::Error::new(io::ErrorKind::ResourceBusy, message));
             return false;
         }
         self.shard.partitions.begin_opening(key);
@@ -145,10 +144,10 @@ impl<S: ShardSys> Services<S> {
     /// Serves the logs whose attempts have ended.
     async fn complete(self: Rc<Self>, new: Rc<NewLogs<S>>) {
         let attempts = new.ended.take();
-        let directories = &new.catalog.start.directories;
+        let directories = self.shard.directories();
         for (index, _) in directories.of_partitions() {
             let logs = attempts.iter().filter_map(|attempt| attempt.opened.as_ref().ok());
-            self.lower_checkpoints(index, logs.filter(|log| directories.index_of(log) == index).collect()).await;
+            self.lower_checkpoints(index, logs.filter(|log| log.disk() == index).collect()).await;
         }
         if !new.is_late.get() {
             return attempts.iter().for_each(|attempt| self.note_attempt(attempt));
@@ -160,7 +159,7 @@ impl<S: ShardSys> Services<S> {
             match catalog.topic_by_id(key.topic).filter(|_| self.shard.partitions.is_being_opened(key)) {
                 Some(topic) => {
                     self.note_attempt(&attempt);
-                    attempt.opened.iter().for_each(|log| self.apply_topic_settings(&catalog, topic, log));
+                    attempt.opened.iter().for_each(|log| self.apply_topic_settings(topic, log));
                     kept.push((key, Arc::clone(topic)));
                 }
                 None => self.delete_late(key, &attempt.topic, attempt.opened),
@@ -170,11 +169,11 @@ impl<S: ShardSys> Services<S> {
         self.take_first_roles(&kept).await;
     }
 
-    async fn lower_checkpoints(&self, directory_index: usize, logs: Vec<&Rc<PartitionLog<S>>>) {
-        let end_of = |log: &PartitionLog<S>| log.machine.borrow().log_end();
+    async fn lower_checkpoints(&self, disk: DiskId, logs: Vec<&Rc<PartitionLog<S>>>) {
+        let end_of = |log: &PartitionLog<S>| log.machine().log_end();
         let ends = logs.iter().map(|log| ((log.topic.clone(), log.key.index), end_of(log))).collect();
         // One call for all of them is enough, unless it fails.
-        if !logs.is_empty() && self.shard.call(FIRST_SHARD, LowerCheckpoints(directory_index, ends)).await.is_err() {
+        if !logs.is_empty() && self.shard.call(FIRST_SHARD, LowerCheckpoints(disk, ends)).await.is_err() {
             all_of(logs.into_iter().map(PartitionLog::lower_checkpoints_or_pause).collect()).await;
         }
     }
@@ -186,8 +185,8 @@ impl<S: ShardSys> Services<S> {
                 tracing::warn!(partition = %log.name, "log opened after all");
             }
             Ok(_) => {}
-            Err((directory_index, error)) => {
-                self.log_not_opened(*key, &topic.partition_name(key.index), *directory_index, error);
+            Err((disk, error)) => {
+                self.log_not_opened(*key, &topic.partition_name(key.index), *disk, error);
             }
         }
     }
@@ -196,7 +195,7 @@ impl<S: ShardSys> Services<S> {
     async fn take_first_roles(self: &Rc<Self>, partitions: &[(PartitionKey, Arc<Topic>)]) {
         let logs = self.open_logs_of(partitions.iter().map(|(key, _)| *key));
         if !logs.is_empty() {
-            self.shard.catalog().start.late_openings.fetch_add(1, Ordering::Release);
+            self.shard.node().logs.late_openings.fetch_add(1, Ordering::Release);
         }
         self.change_roles(logs).await;
     }
@@ -224,16 +223,16 @@ impl<S: ShardSys> Services<S> {
     }
 
     async fn open_log(self: &Rc<Self>, catalog: &Catalog, key: PartitionKey, topic: &Topic) -> Opened<S> {
-        let start = &catalog.start;
-        let location = start.log_locations.get(key);
+        let location = self.shard.node().storage.locations.get(key);
         let node = self.shard.settings.config.node_id;
-        let preferred = start.log_locations.take_preferred(&(String::from(&*topic.image.name), key.index));
+        let preferred =
+            self.shard.node().storage.locations.take_preferred(&(String::from(&*topic.image.name), key.index));
         let wanted = preferred.or_else(|| topic.image.partition(key.index)?.assigned_directory(node));
         let index = match location.directory {
             Some(index) => index,
-            None => start.directories.choose(&self.shard.sys, &self.shard.directories, wanted).await,
+            None => self.shard.storage.choose_disk(wanted).await,
         };
-        if preferred.is_some_and(|id| id != start.directories.0[index].id) {
+        if preferred.is_some_and(|id| id != self.shard.directories()[index].id) {
             tracing::warn!(
                 "{} is not in the directory that AlterReplicaLogDirs named: that is cordoned, full or has failed, or \
                  the request came too late",
@@ -241,31 +240,31 @@ impl<S: ShardSys> Services<S> {
             );
         }
         // A failed attempt may leave files, so the next one stays in this directory.
-        start.log_locations.set(key, Location { directory: Some(index), ..location.clone() });
+        self.shard.node().storage.locations.set(key, Location { directory: Some(index), ..location.clone() });
         // Order: the next choice counts this log.
-        self.shard.directories[index].add_log();
+        self.shard.storage.disk(index).add_log();
         let opened = match location.refusal {
             _ if self.shard.lacks_tiering_for(topic) => Err(unusable::tiered_storage()),
             Some(refusal) => Err(unusable_log(refusal)),
-            None if start.directories.0[index].is_offline() => {
+            None if self.shard.directories()[index].is_offline() => {
                 Err(unusable_log("all data directories are offline; repair one, and start the broker again"))
             }
             None if location.is_of_start => {
-                let folder = start.directories.0[index].path.join(topic.partition_name(key.index));
+                let folder = self.shard.directories()[index].path.join(topic.partition_name(key.index));
                 self.open_unless_lost(catalog, key, topic, index)
                     .await
                     .map_err(|error| unusable::if_of_folder(&folder, error))
             }
             None => self.watch_folder(index, || true, self.open_in(catalog, key, topic, index)).await,
         };
-        opened.inspect_err(|_| self.shard.directories[index].remove_log()).map_err(|error| (index, error))
+        opened.inspect_err(|_| self.shard.storage.disk(index).remove_log()).map_err(|error| (index, error))
     }
 
     /// Counts the directory as failing while the creation or deletion of a log hangs. That takes several syncs, so it
     /// gets two sessions. The time counts only while a new log waits.
     pub(super) async fn watch_folder<T>(
         &self,
-        directory_index: usize,
+        disk: DiskId,
         is_awaited: impl Fn() -> bool,
         work: impl Future<Output = T>,
     ) -> T {
@@ -275,11 +274,10 @@ impl<S: ShardSys> Services<S> {
         if let Some(outcome) = unless_stalled(&self.shard.sys, ms, work.as_mut(), progress).await {
             return outcome;
         }
-        let start = Arc::clone(&self.shard.catalog().start);
-        let stalled = &start.directories.0[directory_index].shared.stalled_folders;
+        let stalled = &self.shard.directories()[disk].shared.stalled_folders;
         stalled.fetch_add(1, Ordering::Relaxed);
         // The task that reports directories looks at the logs again.
-        start.late_openings.fetch_add(1, Ordering::Release);
+        self.shard.node().logs.late_openings.fetch_add(1, Ordering::Release);
         let outcome = work.await;
         stalled.fetch_sub(1, Ordering::Relaxed);
         outcome
@@ -290,23 +288,23 @@ impl<S: ShardSys> Services<S> {
         catalog: &Catalog,
         key: PartitionKey,
         topic: &Topic,
-        directory_index: usize,
+        disk: DiskId,
     ) -> io::Result<Rc<PartitionLog<S>>> {
-        let folder = catalog.start.directories.0[directory_index].path.join(topic.partition_name(key.index));
+        let folder = self.shard.directories()[disk].path.join(topic.partition_name(key.index));
         let exists = has_log(&self.shard.sys, &folder, key).await?;
         if !exists {
             // Order: a new segment would hide the loss from the next start.
-            lost_logs::check(catalog, topic, key, directory_index, None)?;
+            lost_logs::check(self.shard.node(), catalog, topic, key, disk, None)?;
         } else if has_lost_journal(&self.shard.sys, &folder).await? {
             // Order: the opening removes the mark.
-            lost_logs::check_without_journal(catalog, topic, key)?;
+            lost_logs::check_without_journal(self.shard.node(), catalog, topic, key)?;
         }
-        let log = self.open_in(catalog, key, topic, directory_index).await?;
+        let log = self.open_in(catalog, key, topic, disk).await?;
         if exists {
             // Otherwise a second restart soon after the first would forget the load.
             log.load.add(catalog.start.recorded_loads.of(key));
-            lost_logs::check(catalog, topic, key, directory_index, Some(log.machine.borrow().log_end()))?;
-            lost_logs::warn_of_missing_start(&catalog.start.directories.0[directory_index], &log);
+            lost_logs::check(self.shard.node(), catalog, topic, key, disk, Some(log.machine().log_end()))?;
+            lost_logs::warn_of_missing_start(&self.shard.directories()[disk], &log);
         }
         Ok(log)
     }
@@ -316,16 +314,14 @@ impl<S: ShardSys> Services<S> {
         catalog: &Catalog,
         key: PartitionKey,
         topic: &Topic,
-        directory_index: usize,
+        disk: DiskId,
     ) -> io::Result<Rc<PartitionLog<S>>> {
         let sole_leadership = topic.image.partition(key.index).and_then(|partition| catalog.sole_leadership(partition));
-        let directory = &catalog.start.directories.0[directory_index];
-        let root = &directory.path;
-        let root_syncs = &self.shard.directories[directory_index].syncs;
+        let target = self.shard.storage.disk(disk);
         // The last attempt may have failed to sync the new directory's name, and `open` assumes that an existing one is
         // durable.
         if self.shard.partitions.open_failure(key).is_some() {
-            root_syncs.share(|| self.shard.sys.sync_directory(root.clone())).await?;
+            target.sync_names(&self.shard.sys).await?;
         }
         let weak = Rc::downgrade(&self.coordination);
         let verify_with_coordinator: VerifyWithCoordinator = Rc::new(move |verification, partition| {
@@ -338,42 +334,28 @@ impl<S: ShardSys> Services<S> {
             })
         });
         let options = OpenOptions {
-            root,
-            root_syncs,
             topic: &topic.image.name,
             key,
             settings: topic.settings.log.clone(),
             leadership: sole_leadership.unwrap_or_else(|| catalog.leadership(key)),
-            node: self.shard.settings.config.node_id,
-            checkpoints: &directory.checkpoints,
+            checkpoints: &target.directory().checkpoints,
             is_cache: false,
             synced_to: None,
             is_sole: topic.image.partition(key.index).is_some_and(|partition| partition.replicas.len() == 1),
             may_have_followed: self.shard.settings.config.takes_members(),
-            lower_entries: lower_entries(&self.shard, directory_index),
-            stages: Rc::clone(&self.shard.counters.stages),
+        };
+        let hooks = LogHooks {
             traffic: self.shard.counters.traffic.of(key.topic),
-            may_use_direct_io: self.shard.settings.config.append_engine.goes_past_the_cache(),
-            journal: directory.uses_journal.then(|| Rc::clone(&self.shard.journals[directory_index])),
-            write_batcher: Rc::clone(&self.shard.write_batcher),
-            credit: self.shard.directories[directory_index].credit(directory, self.shard.sys.shards()),
-            open_files: Rc::clone(&self.shard.open_files),
-            remote_tier: self.shard.remote_tier.clone(),
-            tail_cache: Rc::clone(&self.shard.tail_cache),
-            due_logs: Rc::clone(&self.shard.partitions.due_logs),
-            retention_clock: Arc::clone(&catalog.start.retention_clock),
-            wide_windows: Arc::clone(&catalog.start.wide_windows),
             confirm_settings: Some(self.shard.settings_confirmation()),
-            producer_total: Arc::clone(&catalog.start.producer_total),
             verify_with_coordinator,
             on_progress: sole_leadership.is_none().then(|| self.leading.on_progress()),
         };
-        open_partition_log(&self.shard.sys, options).await
+        self.shard.storage.open(disk, options, hooks).await
     }
 
     /// Records the failure and logs it once. The open is retried every second, unless the log's content is refused.
-    fn log_not_opened(&self, key: PartitionKey, name: &str, directory_index: usize, error: &io::Error) {
-        self.shard.open_files.close_files_after(error);
+    fn log_not_opened(&self, key: PartitionKey, name: &str, disk: DiskId, error: &io::Error) {
+        self.shard.storage.open_files.close_files_after(error);
         let cause = match error {
             error if is_unusable_log(error) => OpenFailure::Content,
             error if is_unreported_loss(error) => OpenFailure::Lost,
@@ -382,16 +364,14 @@ impl<S: ShardSys> Services<S> {
             error if error.kind() == io::ErrorKind::ResourceBusy && error.raw_os_error().is_none() => OpenFailure::Busy,
             _ => OpenFailure::Device,
         };
-        let is_first = self
-            .shard
-            .partitions
-            .not_opened(key, UnopenedLog { directory_index, cause, lacks_space: lacks_space(error) });
+        let is_first =
+            self.shard.partitions.not_opened(key, UnopenedLog { disk, cause, lacks_space: lacks_space(error) });
         if cause == OpenFailure::Content {
             report_unusable_log(name, error);
-            self.shard.catalog().start.refused_logs.add(key);
+            self.shard.node().logs.refused.add(key);
         } else if cause == OpenFailure::Lost {
             // The task that reports directories looks at the logs again.
-            self.shard.catalog().start.late_openings.fetch_add(1, Ordering::Release);
+            self.shard.node().logs.late_openings.fetch_add(1, Ordering::Release);
         } else if is_first {
             let error = WithRemedy(error);
             tracing::error!(partition = %name, %error, "log could not be opened");

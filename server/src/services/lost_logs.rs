@@ -18,7 +18,8 @@ use corelane_core::limits::MISSING_LOG_WARNINGS_MAX;
 use corelane_core::metadata::{Partition, directory};
 
 use crate::catalog::{Catalog, Topic};
-use crate::storage::{LogDirectory, PartitionKey, PartitionLog};
+use crate::shard::node_shared::NodeShared;
+use crate::storage::{DiskId, LogDirectory, PartitionKey, PartitionLog};
 use crate::sys::Sys;
 
 #[derive(Debug, thiserror::Error)]
@@ -35,13 +36,14 @@ pub(super) fn is_unreported_loss(error: &io::Error) -> bool {
 /// # Errors
 /// The log must stay closed until the metadata has its loss.
 pub(super) fn check(
+    shared: &NodeShared,
     catalog: &Catalog,
     topic: &Topic,
     key: PartitionKey,
-    directory_index: usize,
+    disk: DiskId,
     end: Option<Offset>,
 ) -> io::Result<()> {
-    let known_end = catalog.start.directories.checkpointed_end(directory_index, &topic.image.name, key.index);
+    let known_end = shared.storage.directories.checkpointed_end(disk, &topic.image.name, key.index);
     let Some((node, partition)) = catalog.start.cluster_node.zip(topic.image.partition(key.index)) else {
         return Ok(());
     };
@@ -49,14 +51,14 @@ pub(super) fn check(
         return Ok(());
     }
     if known_end > Offset(0) {
-        catalog.start.shortened_logs.add(key);
+        shared.logs.shortened.add(key);
     }
     let is_sole = partition.replicas.len() == 1;
-    let is_online = is_assigned_online(catalog, partition, node);
-    check_reported(catalog, partition, node)?;
+    let is_online = is_assigned_online(shared, partition, node);
+    check_reported(shared, partition, node)?;
     // Otherwise the replica may have been assigned while the node was down.
     if is_sole || !is_online || known_end > Offset(0) {
-        if !is_sole && known_end == Offset(0) && !may_name_missing(catalog, topic, key) {
+        if !is_sole && known_end == Offset(0) && !may_name_missing(shared, topic, key) {
             return Ok(());
         }
         let outcome = if is_sole && end.is_none() && topic.settings.log.tiering.is_some() {
@@ -70,7 +72,7 @@ pub(super) fn check(
             "the broker fetches the records from the next leader. Beside Kafka or an earlier Corelane it may lead \
              instead: then stop it before you start the other replicas, and run `corelane cluster elect --unclean`"
         };
-        let folder = catalog.start.directories.0[directory_index].path.join(topic.partition_name(key.index));
+        let folder = shared.storage.directories[disk].path.join(topic.partition_name(key.index));
         let end = end.map(|end| end.0);
         let checkpoint = (known_end > Offset(0)).then_some(known_end.0);
         tracing::warn!(folder = %folder.display(), end, checkpoint, "log is missing or has lost its end; {outcome}");
@@ -79,8 +81,8 @@ pub(super) fn check(
 }
 
 /// A node that replaces a dead one lacks all its logs, so only the first few get a warning.
-fn may_name_missing(catalog: &Catalog, topic: &Topic, key: PartitionKey) -> bool {
-    let before = catalog.start.missing_logs.fetch_add(1, Ordering::Relaxed);
+fn may_name_missing(shared: &NodeShared, topic: &Topic, key: PartitionKey) -> bool {
+    let before = shared.logs.missing.fetch_add(1, Ordering::Relaxed);
     if before == MISSING_LOG_WARNINGS_MAX {
         tracing::warn!(
             "further logs are missing, as is usual on a new disk; the broker fetches them too, and names them at DEBUG"
@@ -93,17 +95,22 @@ fn may_name_missing(catalog: &Catalog, topic: &Topic, key: PartitionKey) -> bool
 }
 
 /// As [`check`], for a log whose journal is gone. Nothing shows how many records it lacks.
-pub(super) fn check_without_journal(catalog: &Catalog, topic: &Topic, key: PartitionKey) -> io::Result<()> {
+pub(super) fn check_without_journal(
+    shared: &NodeShared,
+    catalog: &Catalog,
+    topic: &Topic,
+    key: PartitionKey,
+) -> io::Result<()> {
     if let Some((node, partition)) = catalog.start.cluster_node.zip(topic.image.partition(key.index)) {
-        check_reported(catalog, partition, node)?;
+        check_reported(shared, partition, node)?;
     }
     tracing::warn!(partition = %topic.partition_name(key.index),
         "log has lost its journal, and may lack acknowledged records; the broker fetches those that another replica has");
     Ok(())
 }
 
-fn check_reported(catalog: &Catalog, partition: &Partition, node: NodeId) -> io::Result<()> {
-    if partition.replicas.len() > 1 && is_assigned_online(catalog, partition, node) && partition.counts_on(node) {
+fn check_reported(shared: &NodeShared, partition: &Partition, node: NodeId) -> io::Result<()> {
+    if partition.replicas.len() > 1 && is_assigned_online(shared, partition, node) && partition.counts_on(node) {
         return Err(io::Error::other(UnreportedLoss));
     }
     Ok(())
@@ -111,7 +118,7 @@ fn check_reported(catalog: &Catalog, partition: &Partition, node: NodeId) -> io:
 
 /// Warns if the oldest segments were removed by hand. That counts as a deletion: no follower fetches below its end.
 pub(super) fn warn_of_missing_start<S: Sys>(directory: &LogDirectory, log: &PartitionLog<S>) {
-    let start = log.machine.borrow().log_start();
+    let start = log.machine().log_start();
     let at_stop = directory.checkpoints.log_start_at_stop(&log.topic, log.key.index);
     if let Some(before) = at_stop.filter(|before| *before < start) {
         tracing::warn!(folder = %directory.path.join(&log.name).display(), start = start.0, checkpoint = before.0,
@@ -120,9 +127,9 @@ pub(super) fn warn_of_missing_start<S: Sys>(directory: &LogDirectory, log: &Part
 }
 
 /// Whether the controllers believe the replica to be in a data directory that works.
-fn is_assigned_online(catalog: &Catalog, partition: &Partition, node: NodeId) -> bool {
+fn is_assigned_online(shared: &NodeShared, partition: &Partition, node: NodeId) -> bool {
     partition.assigned_directory(node).is_none_or(|id| {
         [directory::UNASSIGNED, directory::MIGRATING].contains(&id)
-            || catalog.start.directories.of_partitions().any(|(_, own)| own.id == id)
+            || shared.storage.directories.of_partitions().any(|(_, own)| own.id == id)
     })
 }

@@ -1,4 +1,4 @@
-//! Has a new leader of a tiered partition [restore its lost markers](crate::storage::remote::lost_markers).
+//! Has a new leader of a tiered partition [restore its lost markers](tiered::restore_markers).
 
 use std::rc::Rc;
 
@@ -6,7 +6,7 @@ use corelane_core::limits::{REMOTE_RESTORE_BACKOFF_MS_MAX, REMOTE_RESTORE_BACKOF
 
 use super::Services;
 use crate::shard::ShardSys;
-use crate::storage::{Doubted, PartitionLog, State};
+use crate::storage::{Doubted, PartitionLog, State, tiered};
 use crate::sys::Class;
 
 impl<S: ShardSys> Services<S> {
@@ -28,7 +28,7 @@ impl<S: ShardSys> Services<S> {
         // Order: the role change that has begun this task ends first.
         sys.yield_now().await;
         while is_wanted() {
-            let Err(error) = log.restore_markers(&doubted).await else { return };
+            let Err(error) = tiered::restore_markers(&log, &doubted).await else { return };
             if is_wanted() && warn_at.take_if(|at| sys.now() >= *at).is_some() {
                 tracing::warn!(partition = %log.name, %error,
                     "open transactions may have lost their markers, so their producers wait; trying again");

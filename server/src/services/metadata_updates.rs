@@ -7,6 +7,7 @@ use corelane_coordinators::group::OFFSETS_TOPIC_NAME;
 use corelane_coordinators::transaction::TRANSACTION_TOPIC_NAME;
 use corelane_core::config::queues;
 use corelane_core::limits::LOGS_AT_ONCE_MAX;
+use corelane_core::log::journal;
 use corelane_core::metadata::{MetadataDelta, Partition, healing};
 
 use super::Services;
@@ -253,17 +254,17 @@ impl<S: ShardSys> Services<S> {
             for (index, _) in topic.image.partitions() {
                 self.shard.sys.pace_small_step().await;
                 if let Some(log) = self.shard.partitions.get(PartitionKey { topic: topic.image.id, index }) {
-                    self.apply_topic_settings(catalog, topic, &log);
+                    self.apply_topic_settings(topic, &log);
                 }
             }
         }
     }
 
-    pub(super) fn apply_topic_settings(&self, catalog: &Catalog, topic: &Topic, log: &Rc<PartitionLog<S>>) {
+    pub(super) fn apply_topic_settings(&self, topic: &Topic, log: &Rc<PartitionLog<S>>) {
         if self.shard.lacks_tiering_for(topic) {
             log.refuse(&unusable::tiered_storage());
             self.give_up_roles(log);
-            catalog.start.refused_logs.add(log.key);
+            self.shard.node().logs.refused.add(log.key);
         } else {
             let was_tiered = log.is_tiered();
             log.set_settings(topic.settings.log.clone());
@@ -286,29 +287,29 @@ impl<S: ShardSys> Services<S> {
         };
         self.shard.partitions.role_changes.all_ended().await;
         let logs = Vec::from_iter(self.shard.partitions.all().into_iter().map(|(_, log)| Rc::clone(log)));
-        self.shard.open_files.close_unneeded();
+        self.shard.storage.open_files.close_unneeded();
         // A log that is fenced or refused must not keep the others from being synced.
         let mut errors = Vec::new();
         let catalog = self.shard.catalog();
         for part in logs.chunks(LOGS_AT_ONCE_MAX) {
             let closed = all_of(part.iter().map(|log| log.close()).collect()).await;
             for (log, result) in part.iter().zip(closed) {
-                let directory_index = catalog.start.directories.index_of(log);
-                errors.extend(result.err().map(|source| CloseError {
-                    partition: log.name.clone(),
-                    directory_index,
-                    source,
-                }));
+                let disk = log.disk();
+                errors.extend(result.err().map(|source| CloseError { partition: log.name.clone(), disk, source }));
             }
         }
         if errors.is_empty() && self.shard.settings.config.takes_members() {
             for_each_at_most(LOGS_AT_ONCE_MAX, logs.iter().collect(), |log| log.store_recent_batches()).await;
         }
-        for (directory_index, journal) in self.shard.journals.iter().enumerate() {
-            let failure = journal.close().await.err();
-            errors.extend(failure.map(|source| CloseError { partition: journal.name(), directory_index, source }));
+        for disk in self.shard.storage.disks() {
+            let partition = journal::file_name(self.shard.sys.shard());
+            let failure = disk.close_journal().await.err();
+            errors.extend(failure.map(|source| CloseError { partition, disk: disk.id, source }));
         }
-        (self.shard.partitions.checkpoint_offsets(&catalog, CheckpointScope::All).await, errors)
+        (
+            self.shard.partitions.checkpoint_offsets(&catalog, &self.shard.node().storage, CheckpointScope::All).await,
+            errors,
+        )
     }
 }
 

@@ -140,7 +140,7 @@ impl<S: ShardSys> Services<S> {
     pub(crate) async fn append(&self, Append(items, deadline): Append) -> Vec<AppendResult> {
         // The first write must not count the validation of the request as its own time.
         self.shard.sys.now();
-        let are_coordinators_relocated = self.shard.catalog().start.is_relocated();
+        let are_coordinators_relocated = self.shard.node().is_relocated();
         let timeout = async {
             match deadline {
                 Some(deadline) => self.shard.sys.sleep_until(deadline).await,

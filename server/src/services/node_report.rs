@@ -1,6 +1,6 @@
 //! Collects the report in which this node describes itself.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::PoisonError;
 
 use corelane_control::controller::metadata_percent;
 use corelane_control::health::{Blocked, Certificate, Disk, NodeReport, Operations, Usage};
@@ -22,8 +22,7 @@ const PERCENT_NS: u64 = 10_000_000;
 
 /// Asks every disk and every shard.
 pub(crate) async fn collect<S: ShardSys>(shard: &Shard<S>) -> NodeReport {
-    let start = Arc::clone(&shard.catalog().start);
-    let spaces = all_of(start.directories.0.iter().map(|directory| directory.space(&shard.sys)).collect()).await;
+    let spaces = all_of(shard.directories().all().iter().map(|directory| directory.space(&shard.sys)).collect()).await;
     let rates = all_of(shard.all_shards().map(|to| shard.call(to, RecentRates)).collect()).await;
     let usages = all_of(shard.all_shards().map(|to| shard.call(to, MeasureUsage)).collect()).await;
     let (work_ns, busiest_shard) = rates.iter().map(|it| it.work_ns).zip(0..).max().unwrap_or_default();
@@ -41,7 +40,7 @@ pub(crate) async fn collect<S: ShardSys>(shard: &Shard<S>) -> NodeReport {
 /// `spaces` are those of the data directories, in their order.
 pub(crate) fn without_rates<S: ShardSys>(shard: &Shard<S>, spaces: &[Option<DiskSpace>]) -> NodeReport {
     let catalog = shard.catalog();
-    let disks = catalog.start.directories.0.iter().zip(spaces).map(|(directory, space)| Disk {
+    let disks = shard.directories().all().iter().zip(spaces).map(|(directory, space)| Disk {
         path: directory.path.display().to_string(),
         total_bytes: space.and_then(DiskSpace::known).map(|space| space.total_bytes),
         usable_bytes: space.and_then(DiskSpace::known).map(|space| space.usable_bytes),
@@ -56,7 +55,7 @@ pub(crate) fn without_rates<S: ShardSys>(shard: &Shard<S>, spaces: &[Option<Disk
         authority_expires_seconds: expiry.authority_seconds,
         is_renewal_refused: expiry.is_renewal_refused,
     });
-    let progress = catalog.start.plan_progress.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let progress = shard.node().control.plan_progress.lock().unwrap_or_else(PoisonError::into_inner).clone();
     let mut operations = Operations { progress, ..Operations::of(&catalog.image) };
     operations.old_keys.take_if(|_| !catalog.broker.has_cluster_keys());
     NodeReport {
@@ -104,10 +103,10 @@ pub(crate) async fn usage<S: ShardSys>(services: &Services<S>, connections: usiz
     let machine = shard.settings.machine;
     let mut producers = Vec::new();
     for (_, log) in &shard.partitions.all() {
-        producers.push(log.machine.borrow().producers().len());
+        producers.push(log.machine().producers().len());
         shard.sys.pace_small_step().await;
     }
-    let total = &catalog.start.producer_total;
+    let total = &services.shard.node().storage.producer_total;
     let producers_max = total.limit(catalog.broker.broker_producers_max());
     Usage {
         blocked: Box::pin(blocked(services)).await,

@@ -11,7 +11,7 @@ use crate::shard::{Shard, ShardSys};
 
 /// `None` if tiered storage is off.
 pub(super) async fn collect<S: ShardSys>(shard: &Shard<S>) -> Option<Remote> {
-    let counters = &shard.remote_tier.as_ref()?.counters;
+    let counters = &shard.storage.remote_tier.as_ref()?.counters;
     let catalog = shard.catalog();
     let now = shard.sys.now();
     let outage = |it: &Failing| Outage::new(now.since_ns(it.since) / 1_000_000, &it.cause);
@@ -41,7 +41,7 @@ pub(super) async fn collect<S: ShardSys>(shard: &Shard<S>) -> Option<Remote> {
         }
     }
     for (key, log) in &shard.partitions.all() {
-        let is_short = log.machine.borrow().lacks_records();
+        let is_short = log.machine().lacks_records();
         if is_short && let Some(topic) = catalog.image.topic_by_id(key.topic) {
             remote.short.add(&topic.name);
         }
@@ -61,7 +61,7 @@ pub(crate) fn are_reads_failing<S: ShardSys>(shard: &Shard<S>) -> bool {
 /// The reason why the store has not passed its check since the start. Call it on shard 0.
 pub(crate) fn first_failure<S: ShardSys>(shard: &Shard<S>) -> Option<String> {
     let has_list = shard.catalog().topic_by_name(METADATA_TOPIC).is_some();
-    let outcome = shard.remote_tier.as_ref()?.counters.first_check.borrow().clone();
+    let outcome = shard.storage.remote_tier.as_ref()?.counters.first_check.borrow().clone();
     match outcome {
         Some(Ok(is_known)) if is_known || !has_list => None,
         Some(Err(cause)) => Some(Outage::new(0, &cause).cause),

@@ -168,7 +168,7 @@ impl<S: ShardSys> Services<S> {
     fn keep_alone(self: &Rc<Self>, catalog: &Catalog, log: &Rc<PartitionLog<S>>) -> bool {
         let Some(topic) = catalog.topic_by_id(log.key.topic).filter(|_| log.is_alone()) else { return false };
         let leadership = topic.image.partition(log.key.index).and_then(|it| catalog.sole_leadership(it));
-        let stays = leadership == Some(log.machine.borrow().leadership()) && !log.is_refused();
+        let stays = leadership == Some(log.machine().leadership()) && !log.is_refused();
         if stays && self.may_serve(log) {
             self.start_coordinator(log, topic);
         }
@@ -198,7 +198,7 @@ impl<S: ShardSys> Services<S> {
         if !is_current() {
             return;
         }
-        let has_changed = log.machine.borrow().leadership() != leadership;
+        let has_changed = log.machine().leadership() != leadership;
         if has_changed {
             self.following.unfollow(key);
             // A coordinator belongs to one leader epoch: others may have decided in between.
@@ -244,7 +244,7 @@ impl<S: ShardSys> Services<S> {
 
     /// Records whether a log has applied a leadership change, and logs the first failure.
     fn note_leadership(&self, log: &PartitionLog<S>, leadership: Leadership, written: io::Result<()>) {
-        let is_delayed = log.machine.borrow().leadership() != leadership;
+        let is_delayed = log.machine().leadership() != leadership;
         let mut delayed = self.leading.delayed.borrow_mut();
         let was_delayed = if is_delayed { !delayed.insert(log.key) } else { delayed.remove(&log.key) };
         if let Err(error) = written

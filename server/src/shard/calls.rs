@@ -51,6 +51,7 @@ use corelane_core::typed_request::TypedRequest;
 
 use super::ShardSys;
 use super::errors::{Changed, CheckpointError, CloseError};
+use super::node_shared::NodeShared;
 use super::notices::{Notice, Subscribe};
 use super::share_calls::{Acquisitions, Allowance, ChangeErrors, Drain, SessionChanges, SessionEnd};
 use crate::catalog::{Catalog, StartFacts};
@@ -64,9 +65,9 @@ use crate::request::memory_budget::requests::RequestPool;
 use crate::request::memory_budget::responses::{Account, ResponsePool};
 use crate::request::peer::{Origin, SubscriptionId};
 use crate::storage::{
-    AppendItem, AppendResult, CheckpointOffsets, CheckpointScope, DeleteRecordsItem, EpochEndItem, EpochEndResult,
-    Freshness, HistoryResult, ListItem, ListResult, LogName, MarkerItem, MetadataUnavailable, MoveError, MoveId,
-    PartitionKey, ReadItem, ReadResult, SampledSegment, SegmentsItem,
+    AppendItem, AppendResult, CheckpointOffsets, CheckpointScope, DeleteRecordsItem, DiskId, EpochEndItem,
+    EpochEndResult, Freshness, HistoryResult, ListItem, ListResult, LogName, MarkerItem, MetadataUnavailable,
+    MoveError, MoveId, PartitionKey, ReadItem, ReadResult, SampledSegment, SegmentsItem,
 };
 use crate::sys::Class;
 use crate::task_sync::Slot;
@@ -287,7 +288,7 @@ calls! { <File>
     TakeTokenKeys(usize, Arc<KeySet>) -> ();
 
     /// Installs the facts of the start. They come before the first catalog.
-    TakeStartFacts(Arc<StartFacts>) -> ();
+    TakeStartFacts(Arc<StartFacts>, Arc<NodeShared>) -> ();
     /// Has the control thread open the metadata log and start the roles of the node. The epoch is that of the last
     /// registration, if the last run ended cleanly. Returns the names and addresses of the controller listeners.
     Join(MetaProperties, Option<BrokerEpoch>) -> Result<(Vec<(String, Vec<SocketAddr>)>, bool), StartError>;
@@ -311,11 +312,11 @@ calls! { <File>
     /// Returns the checkpoint offsets of those of the shard's logs that these files list.
     GetCheckpointOffsets(CheckpointScope) -> Vec<CheckpointOffsets>;
     /// Writes the checkpoint files of one data directory. Goes to shard 0.
-    WriteCheckpoints(usize, CheckpointScope) -> Result<(), CheckpointError>;
+    WriteCheckpoints(DiskId, CheckpointScope) -> Result<(), CheckpointError>;
     /// Lowers the checkpoints that lie beyond the ends of these logs of one data directory. Goes to shard 0.
-    LowerCheckpoints(usize, Vec<(LogName, Offset)>) -> io::Result<()>;
+    LowerCheckpoints(DiskId, Vec<(LogName, Offset)>) -> io::Result<()>;
     /// Queues or cancels the move of a log to a data directory, with the rate of a balance.
-    MoveLog(PartitionKey, usize, Option<u64>) -> Result<(), MoveError>;
+    MoveLog(PartitionKey, DiskId, Option<u64>) -> Result<(), MoveError>;
     /// Carries out a queued move.
     RunMove(MoveId) -> ();
     /// Returns the counters that the console of another broker charts.

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use corelane_core::protocol::{ApiError, ErrorCode};
 
+use crate::storage::DiskId;
+
 /// The result of a change of the metadata.
 pub type Changed<T> = Result<T, ChangeError>;
 
@@ -63,6 +65,6 @@ pub enum CheckpointError {
 #[error("{partition}: {source}")]
 pub struct CloseError {
     pub(crate) partition: String,
-    pub(crate) directory_index: usize,
+    pub(crate) disk: DiskId,
     pub(crate) source: io::Error,
 }

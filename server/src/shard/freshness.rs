@@ -26,7 +26,7 @@ impl<S: ShardSys> Shard<S> {
     /// The newest catalog of this node. This shard may not have opened its logs yet.
     pub(crate) fn newest_catalog(&self) -> ShardCatalog {
         let own = self.catalog();
-        own.start.newest_catalog.after(&own).map_or(own, Rc::new)
+        self.node().control.newest_catalog.after(&own).map_or(own, Rc::new)
     }
 
     /// A catalog with every change that was committed before the call; `None` if no controller confirms one soon.

@@ -120,7 +120,7 @@ impl<'a, S: ShardSys> ListenerView<'a, S> {
 
     /// This node, if it has refused the log of a partition. Other brokers do not know that of a sole replica.
     pub(crate) fn refused_replica(&self, partition: PartitionKey) -> Option<NodeId> {
-        self.shard.catalog().start.refused_logs.contains(&partition).then_some(self.shard.settings.config.node_id)
+        self.shard.node().logs.refused.contains(&partition).then_some(self.shard.settings.config.node_id)
     }
 
     /// The leader of a partition, and its epoch.

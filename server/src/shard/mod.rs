@@ -7,12 +7,13 @@ pub mod calls;
 pub mod errors;
 pub(crate) mod freshness;
 pub(crate) mod listener_view;
+pub mod node_shared;
 pub(crate) mod notices;
 pub(crate) mod partitions;
 pub mod share_calls;
 pub(crate) mod topology;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -21,13 +22,13 @@ use std::sync::atomic::Ordering;
 use corelane_control::controller::{self, Sender};
 use corelane_coordinators::coordinator::coordinator_partition;
 use corelane_core::base::{NodeId, PartitionIndex, ShardId};
-use corelane_core::limits::REMOTE_CACHE_BYTES;
 use corelane_core::metadata::MetadataImage;
 use corelane_core::typed_request::TypedRequest;
 
-use self::calls::{Call, Calls, Decide, GetCheckpointOffsets, Mail, MoveLog, Reply};
+use self::calls::{Call, Calls, Decide, GetCheckpointOffsets, LowerCheckpoints, Mail, MoveLog, Reply};
 use self::errors::Changed;
 use self::listener_view::ListenerView;
+use self::node_shared::NodeShared;
 use self::partitions::Partitions;
 use crate::catalog::{Catalog, StartFacts, Topic};
 use crate::counters::Counters;
@@ -37,10 +38,10 @@ use crate::request::memory_budget::ResponseBudget;
 use crate::request::peer::Origin;
 use crate::settings::Settings;
 use crate::storage::{
-    DirectoryUse, Journal, MoveError, OpenFiles, PartitionKey, RemoteTier, TailCache, WriteBatcher, checkpoints,
+    CheckpointOffsets, CheckpointScope, DiskId, LogDirectories, LowerEntries, MoveError, PartitionKey, Storage,
 };
 use crate::sys::Sys;
-use crate::task_sync::{GroupCommit, all_of};
+use crate::task_sync::all_of;
 
 /// The catalog as one shard holds it. Requests clone the `Rc`, because all cores would write to the count of the `Arc`.
 pub(crate) type ShardCatalog = Rc<Arc<Catalog>>;
@@ -62,15 +63,11 @@ pub(crate) struct Shard<S: ShardSys> {
     /// The committed image, on the control thread of a controller. Its catalog may lag while a shard is slow.
     committed: RefCell<Option<Arc<MetadataImage>>>,
     pub(crate) partitions: Partitions<S>,
-    /// This shard's use of each data directory.
-    pub(crate) directories: Vec<DirectoryUse>,
-    /// In the same order.
-    pub(crate) journals: Vec<Rc<Journal<S>>>,
-    pub(crate) write_batcher: Rc<WriteBatcher<S>>,
-    pub(crate) tail_cache: Rc<TailCache>,
-    pub(crate) open_files: Rc<OpenFiles<S>>,
-    /// `None` if tiered storage is off.
-    pub(crate) remote_tier: Option<Rc<RemoteTier<S>>>,
+    pub(crate) storage: Storage<S>,
+    /// Set by the start.
+    node: OnceCell<Arc<NodeShared>>,
+    /// Stands in for it until then.
+    unstarted_node: NodeShared,
     /// Bounds the memory of responses that are not sent yet.
     pub(crate) response_budget: ResponseBudget,
     /// The node stops, so nothing new begins.
@@ -87,31 +84,36 @@ impl<S: ShardSys> Shard<S> {
         let outbox = Outbox::new(sys.clone());
         let fetch_bytes_max = settings.answer_memory_bytes_max / usize::from(sys.shards());
         let counters = Counters::default();
-        let remote_tier = settings.config.remote.as_ref().map(|remote| {
-            let cache_bytes = remote.cache_bytes.unwrap_or(settings.machine.buffer_bytes(REMOTE_CACHE_BYTES) as u64);
-            RemoteTier::new(&sys, Arc::clone(&remote.store), Rc::clone(&counters.remote), cache_bytes)
-        });
         Rc::new(Self {
-            remote_tier,
+            storage: Storage::new(&sys, &settings.config, settings.machine, &counters),
+            node: OnceCell::new(),
+            unstarted_node: NodeShared::default(),
             calls: Calls::new(sys.clone(), Rc::clone(&outbox)),
             outbox,
             counters,
             catalog: RefCell::new(Rc::new(no_metadata(&settings, Arc::default(), sys.shards()))),
             committed: RefCell::default(),
             partitions: Partitions::default(),
-            directories: settings.directories().map(|_| DirectoryUse::default()).collect(),
-            journals: settings
-                .directories()
-                .map(|root| Journal::new(&sys, root, settings.config.journal_bytes))
-                .collect(),
-            write_batcher: Rc::default(),
-            tail_cache: Rc::new(TailCache::new(sys.shard())),
-            open_files: OpenFiles::new(settings.machine, sys.shards()),
             response_budget: ResponseBudget::new(fetch_bytes_max, settings.response_bytes_max()),
             stopping: Cell::new(false),
             settings,
             sys,
         })
+    }
+
+    /// The state that all threads of the node share.
+    pub(crate) fn node(&self) -> &NodeShared {
+        self.node.get().map_or(&self.unstarted_node, |node| node)
+    }
+
+    /// There are none until the start has locked them.
+    pub(crate) fn directories(&self) -> &LogDirectories {
+        &self.node().storage.directories
+    }
+
+    /// The ids of all data directories, also before the start.
+    pub(crate) fn disk_ids(&self) -> impl Iterator<Item = DiskId> + use<S> {
+        DiskId::all(self.settings.directories().count())
     }
 
     /// The metadata as of now.
@@ -120,8 +122,8 @@ impl<S: ShardSys> Shard<S> {
     }
 
     pub(crate) fn set_catalog(&self, catalog: Arc<Catalog>) {
-        if let Some((tier, remote)) = self.remote_tier.as_ref().zip(catalog.broker.remote.as_ref()) {
-            tier.configure_reads(&catalog.start.remote_downloads, remote.fetch_bytes_per_second);
+        if let Some((tier, remote)) = self.storage.remote_tier.as_ref().zip(catalog.broker.remote.as_ref()) {
+            tier.configure_reads(&self.node().storage.remote_downloads, remote.fetch_bytes_per_second);
         }
         *self.catalog.borrow_mut() = Rc::new(catalog);
     }
@@ -138,9 +140,23 @@ impl<S: ShardSys> Shard<S> {
         self.committed.replace(Some(image));
     }
 
-    /// Stores the facts that the start has found, before there is any metadata.
-    pub(crate) fn set_start_facts(&self, facts: Arc<StartFacts>) {
+    /// Takes the results of the start, before there is any metadata.
+    pub(crate) fn start(self: &Rc<Self>, facts: Arc<StartFacts>, node: Arc<NodeShared>) {
+        self.storage.start(Arc::clone(&node.storage), &|disk| self.lower_entries(disk));
+        self.node.get_or_init(|| node);
         self.set_catalog(no_metadata(&self.settings, facts, self.sys.shards()));
+    }
+
+    /// The callback with which a log asks shard 0 to lower its checkpoint entries.
+    fn lower_entries(self: &Rc<Self>, disk: DiskId) -> LowerEntries {
+        let weak = Rc::downgrade(self);
+        Rc::new(move |name, end| {
+            let shard = weak.upgrade();
+            Box::pin(async move {
+                let shard = shard.ok_or_else(|| io::Error::other("the broker has stopped"))?;
+                shard.call(topology::FIRST_SHARD, LowerCheckpoints(disk, vec![(name, end)])).await
+            })
+        })
     }
 
     /// Calls a shard, which may be this one. The call begins at the first poll.
@@ -170,13 +186,13 @@ impl<S: ShardSys> Shard<S> {
     /// Whether this node is the only voter, and so always the active controller. Any other node forwards its clients'
     /// changes to the leader, also to itself.
     pub(crate) fn decides_alone(&self) -> bool {
-        self.has_controller() && !self.catalog.borrow().start.has_other_voters.load(Ordering::Relaxed)
+        self.has_controller() && !self.node().control.has_other_voters.load(Ordering::Relaxed)
     }
 
     /// Whether `corelane cluster remove` has taken this node out of its cluster.
     pub(crate) fn is_removed_in(&self, image: &MetadataImage) -> bool {
         let catalog = self.catalog();
-        let directories = catalog.start.directories.0.iter().map(|directory| directory.id);
+        let directories = self.directories().all().iter().map(|directory| directory.id);
         let parts: Vec<_> = directories.chain(catalog.start.incarnation_id).collect();
         image.operations().is_removed(self.settings.config.node_id, &parts)
     }
@@ -210,14 +226,9 @@ impl<S: ShardSys> Shard<S> {
         Some((index, self.owner_of(PartitionKey { topic: topic.image.id, index })))
     }
 
-    /// Syncs of the directory of the metadata log.
-    pub(crate) fn metadata_syncs(&self) -> &GroupCommit {
-        &self.directories.first().expect("settings have a data directory").syncs
-    }
-
     /// Tells the other shards to close files if this one has run out of descriptors. All shards share one limit.
     pub(crate) fn report_file_shortage(&self) {
-        if self.open_files.take_shortage() {
+        if self.storage.open_files.take_shortage() {
             for other in self.all_shards().filter(|other| *other != self.sys.shard()) {
                 self.outbox.post(other, Mail::CloseFiles);
             }
@@ -239,12 +250,12 @@ impl<S: ShardSys> Shard<S> {
 
     /// Whether the topic is tiered, and this broker has tiered storage off.
     pub(crate) fn lacks_tiering_for(&self, topic: &Topic) -> bool {
-        topic.settings.log.tiering.is_some() && self.remote_tier.is_none()
+        topic.settings.log.tiering.is_some() && self.storage.remote_tier.is_none()
     }
 
     /// A single node with one disk has nothing to balance.
     pub(crate) fn can_balance(&self) -> bool {
-        self.settings.config.takes_members() || self.directories.len() > 1
+        self.settings.config.takes_members() || self.disk_ids().count() > 1
     }
 
     /// All shards of the node, without the control thread.
@@ -253,17 +264,14 @@ impl<S: ShardSys> Shard<S> {
     }
 
     /// Collects the checkpoint offsets of the logs on these shards.
-    pub(crate) async fn checkpoint_offsets(
-        &self,
-        shards: impl Iterator<Item = ShardId>,
-    ) -> Vec<checkpoints::CheckpointOffsets> {
-        let calls = shards.map(|to| self.call(to, GetCheckpointOffsets(checkpoints::CheckpointScope::All)));
+    pub(crate) async fn checkpoint_offsets(&self, shards: impl Iterator<Item = ShardId>) -> Vec<CheckpointOffsets> {
+        let calls = shards.map(|to| self.call(to, GetCheckpointOffsets(CheckpointScope::All)));
         all_of(calls.collect()).await.into_iter().flatten().collect()
     }
 
-    /// Queues the move of a log to the data directory with that index. Its current directory cancels a move. `rate`
+    /// Queues the move of a log to another data directory. Its current directory cancels a move. `rate`
     /// is that of a balance, in bytes per second.
-    pub(crate) async fn move_log(&self, key: PartitionKey, target: usize, rate: Option<u64>) -> Result<(), MoveError> {
+    pub(crate) async fn move_log(&self, key: PartitionKey, target: DiskId, rate: Option<u64>) -> Result<(), MoveError> {
         self.call(self.owner_of(key), MoveLog(key, target, rate)).await
     }
 

@@ -13,26 +13,20 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::shared_map::SharedMap;
 
 use super::ShardSys;
-use crate::catalog::{Catalog, StartFacts};
+use crate::catalog::Catalog;
 use crate::storage::{
-    AppendError, AppendItem, AppendResult, AppendResults, Availability, CheckpointOffsets, CheckpointScope, DueLogs,
-    Incoming, PartitionKey, PartitionLog,
+    AppendError, AppendItem, AppendResult, AppendResults, Availability, CheckpointOffsets, CheckpointScope, DiskId,
+    Incoming, NodeStorage, PartitionKey, PartitionLog,
 };
 use crate::task_sync::{InProgress, Signal, first_of};
 
 /// The message for a batch that is refused only to make its producer ask for metadata.
 pub(crate) const FORCED_REFRESH: &str = "another broker is lost; refresh the metadata, and send the batch again";
 
-/// The checkpoint offsets of a log, with the index of its data directory.
-fn checkpoint_offsets_of<S: ShardSys>(start: &StartFacts, log: &PartitionLog<S>) -> CheckpointOffsets {
-    CheckpointOffsets { directory: start.directories.index_of(log), ..log.checkpoint_offsets() }
-}
-
 /// A log that could not be opened.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UnopenedLog {
-    /// The index of its data directory.
-    pub(crate) directory_index: usize,
+    pub(crate) disk: DiskId,
     pub(crate) cause: OpenFailure,
     /// The error was that of a full disk.
     pub(crate) lacks_space: bool,
@@ -45,7 +39,7 @@ pub(crate) enum OpenFailure {
     Device,
     /// The process has too many open files, or a log that is being deleted has the same name.
     Busy,
-    /// The log is [refused](crate::storage::recovery::unusable). It is not tried again.
+    /// The log is [refused](crate::storage::unusable). It is not tried again.
     Content,
     /// The log has [lost records](crate::services::lost_logs), and the controllers do not know that yet.
     Lost,
@@ -62,7 +56,6 @@ pub(crate) struct Partitions<S: ShardSys> {
     logs: RefCell<SharedMap<PartitionKey, Rc<PartitionLog<S>>>>,
     /// The same logs, for quick look-ups.
     index: RefCell<IdMap<PartitionKey, Rc<PartitionLog<S>>>>,
-    pub(crate) due_logs: Rc<DueLogs>,
     /// Partitions whose logs could not be opened.
     unopened: RefCell<BTreeMap<PartitionKey, UnopenedLog>>,
     /// Logs that are changing their role in the cluster.
@@ -84,7 +77,6 @@ impl<S: ShardSys> Default for Partitions<S> {
         Self {
             logs: RefCell::default(),
             index: RefCell::default(),
-            due_logs: Rc::default(),
             unopened: RefCell::default(),
             role_changes: InProgress::default(),
             due_roles: RefCell::default(),
@@ -204,7 +196,7 @@ impl<S: ShardSys> Partitions<S> {
     /// Adds a log that was opened. Returns whether an earlier attempt had failed.
     pub(crate) fn opened(&self, log: Rc<PartitionLog<S>>) -> bool {
         let key = log.key;
-        self.due_logs.add(key);
+        log.begin_housekeeping();
         self.index.borrow_mut().insert(key, Rc::clone(&log));
         self.logs.borrow_mut().insert_cow(key, log);
         self.unopened.borrow_mut().remove(&key).is_some()
@@ -241,38 +233,45 @@ impl<S: ShardSys> Partitions<S> {
     /// start, because entries that are not written again are lost.
     ///
     /// The first poll decides which logs are listed.
-    pub(crate) async fn checkpoint_offsets(&self, catalog: &Catalog, scope: CheckpointScope) -> Vec<CheckpointOffsets> {
-        let unopened = self.offsets_of_unopened(catalog);
+    pub(crate) async fn checkpoint_offsets(
+        &self,
+        catalog: &Catalog,
+        storage: &NodeStorage,
+        scope: CheckpointScope,
+    ) -> Vec<CheckpointOffsets> {
+        let unopened = self.offsets_of_unopened(catalog, storage);
         let open = self.all();
         let unserved = Vec::from_iter(self.openings.borrow().values().flatten().cloned());
         let mut offsets = Vec::new();
         for log in open.into_iter().map(|(_, log)| log).chain(&unserved) {
             log.sys.pace_small_step().await;
             if scope == CheckpointScope::All || log.may_store_deleted_records() {
-                offsets.push(checkpoint_offsets_of(&catalog.start, log));
+                offsets.push(log.checkpoint_offsets());
             }
         }
         offsets.extend(unopened);
         offsets
     }
 
-    fn offsets_of_unopened(&self, catalog: &Catalog) -> Vec<CheckpointOffsets> {
-        let start = &catalog.start;
+    fn offsets_of_unopened(&self, catalog: &Catalog, storage: &NodeStorage) -> Vec<CheckpointOffsets> {
         let openings = self.openings.borrow();
         let unopened = self.unopened.borrow();
         let unopened = unopened.iter().filter(|(key, _)| !matches!(openings.get(key), Some(Some(_))));
         let unopened = unopened.filter_map(|(key, log)| {
             let name = &catalog.topic_by_id(key.topic)?.image.name;
             let (directory, availability) = match log.cause {
-                OpenFailure::Content => (log.directory_index, Availability::Refused),
-                OpenFailure::Lost => (log.directory_index, Availability::Lost),
-                OpenFailure::Device if log.lacks_space => (log.directory_index, Availability::NoSpace),
-                OpenFailure::Device => (log.directory_index, Availability::Failed),
-                OpenFailure::Busy => (start.log_locations.get(*key).directory?, Availability::Failed),
+                OpenFailure::Content => (log.disk, Availability::Refused),
+                OpenFailure::Lost => (log.disk, Availability::Lost),
+                OpenFailure::Device if log.lacks_space => (log.disk, Availability::NoSpace),
+                OpenFailure::Device => (log.disk, Availability::Failed),
+                OpenFailure::Busy => (storage.locations.get(*key).directory?, Availability::Failed),
             };
-            let checkpoint_offsets =
-                start.directories.0.get(directory)?.checkpoints.checkpoint_offsets(name, key.index, availability);
-            Some(CheckpointOffsets { directory, ..checkpoint_offsets })
+            Some(storage.directories.get(directory)?.checkpoints.checkpoint_offsets(
+                directory,
+                name,
+                key.index,
+                availability,
+            ))
         });
         unopened.collect()
     }
@@ -322,7 +321,7 @@ impl<S: ShardSys> Partitions<S> {
         if !are_coordinators_relocated {
             trust_relocated(&log, batch);
         }
-        if forces_refresh && batch.header().is_some_and(|it| log.machine.borrow().producers().enforces_order(&it)) {
+        if forces_refresh && batch.header().is_some_and(|it| log.machine().producers().enforces_order(&it)) {
             return Err(AppendError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, FORCED_REFRESH));
         }
         // A follower must not add the partition to a transaction.
@@ -336,6 +335,6 @@ fn trust_relocated<S: ShardSys>(log: &PartitionLog<S>, batch: &Incoming) {
     if log.topic == OFFSETS_TOPIC_NAME
         && let Some(header) = batch.header().filter(|header| header.attributes().is_transactional())
     {
-        log.machine.borrow_mut().verify(header.producer_id(), header.producer_epoch());
+        log.trust_transaction(header.producer_id(), header.producer_epoch());
     }
 }

@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use corelane_coordinators::share::partition::{AcknowledgementBatch, AcquireLimits, AcquiredRange, Ending};
-use corelane_core::base::FilePosition;
 use corelane_core::protocol::ApiError;
 
-use crate::storage::{Cached, PartitionKey};
+use crate::storage::{PartitionKey, StoredBatches};
 
 /// The changes of one request that concern one owner.
 #[derive(Default)]
@@ -68,11 +67,7 @@ pub struct Acquired<File> {
 
 pub(crate) enum Source<File> {
     /// Whole batches.
-    Stored {
-        file: File,
-        cached: Cached,
-        position: FilePosition,
-    },
+    Stored(StoredBatches<File>),
     Filtered(Bytes),
     /// A copy of whole batches from the remote store.
     Remote(Bytes),

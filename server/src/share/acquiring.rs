@@ -71,8 +71,8 @@ impl<S: ShardSys> Shares<S> {
         feed.session.readiness.set_mark(self.shard.sys.shard(), !feed.partitions.borrow().ready.is_empty());
         self.pass_turn(&feed);
         let acquired = results.iter_mut().flat_map(|(_, result)| result);
-        self.shard.tail_cache.lend(acquired.filter_map(|it| match &mut it.source {
-            Source::Stored { cached, position, .. } => Some((cached, *position, it.bytes)),
+        self.shard.storage.tail_cache.lend_batches(acquired.filter_map(|it| match &mut it.source {
+            Source::Stored(batches) => Some((batches, it.bytes)),
             Source::Filtered(_) | Source::Remote(_) => None,
         }));
         results
@@ -147,7 +147,7 @@ impl<S: ShardSys> Shares<S> {
     ) -> Result<Option<Acquired<S::File>>, ApiError> {
         let Some(offsets) = active.machine.borrow().wanted(limits.records_max) else { return Ok(None) };
         let committed_only = entry.group.settings.get().committed_only;
-        if active.log.machine.borrow().is_remote(offsets.start) {
+        if active.log.machine().is_remote(offsets.start) {
             bytes_max = bytes_max.min(filtered_bytes_max as u64);
         }
         let query = BatchQuery { offsets, committed_only, bytes_max, is_first_batch_whole: limits.is_first };
@@ -181,7 +181,7 @@ impl<S: ShardSys> Shares<S> {
             ranges,
             is_last_attempt,
             source: match place {
-                Place::File(file, cached, position) => Source::Stored { file, cached, position },
+                Place::Local(batches) => Source::Stored(batches),
                 Place::Remote(batches) => Source::Remote(Bytes::copy_from_slice(&batches)),
             },
             bytes,

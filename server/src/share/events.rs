@@ -43,7 +43,7 @@ impl<S: ShardSys> Shares<S> {
     /// The log of a partition that this broker leads, and the epoch in which it does.
     pub(super) fn led_log(&self, partition: PartitionKey) -> Result<(Rc<PartitionLog<S>>, LeaderEpoch), ErrorCode> {
         let log = readable(self.shard.partitions.served(partition))?;
-        let epoch = log.machine.borrow().leader_epoch();
+        let epoch = log.machine().leader_epoch();
         Ok((log, epoch))
     }
 
@@ -86,7 +86,7 @@ impl<S: ShardSys> Shares<S> {
     /// Marks the parked feeds of an entry that has records or an error.
     fn announce(&self, entry: &Entry<S>) {
         if let Some(active) = entry.active() {
-            let (machine, log) = (&mut *active.machine.borrow_mut(), active.log.machine.borrow());
+            let (machine, log) = (&mut *active.machine.borrow_mut(), active.log.machine());
             active.is_draining.set(entry.drain.get().is_some_and(|(_, until)| self.shard.sys.now() < until));
             machine.follow_log_start(log.log_start());
             if machine.settings().delay_ms > 0 {
@@ -165,9 +165,7 @@ impl<S: ShardSys> Shares<S> {
     pub(super) fn watch_log(&self, entry: &Entry<S>) {
         let Some(active) = entry.active() else { return };
         match self.led_log(entry.partition) {
-            Ok((log, epoch))
-                if Rc::ptr_eq(&log, &active.log) && log.led_since_epoch.get() <= active.leader_epoch.get() =>
-            {
+            Ok((log, epoch)) if Rc::ptr_eq(&log, &active.log) && log.led_since().epoch <= active.leader_epoch.get() => {
                 if active.leader_epoch.replace(epoch) != epoch {
                     // Order: the check registers the epoch before any of its records is delivered. A later load would
                     // take them for lost otherwise.
@@ -290,7 +288,7 @@ impl<S: ShardSys> Shares<S> {
 
     /// Drops all sessions and share partitions, because `share.version` is 0.
     fn drop_all(self: &Rc<Self>) {
-        self.shard.catalog().start.share_sessions.close_all();
+        self.shard.node().share_sessions.close_all();
         self.wake_all();
         let entries: Vec<_> = self.entries.borrow().values().cloned().collect();
         for entry in entries {

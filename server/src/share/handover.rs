@@ -28,6 +28,7 @@ use crate::logging::Printable;
 use crate::request::pacer::Pacer;
 use crate::shard::ShardSys;
 use crate::shard::share_calls::Drain;
+use crate::storage::LedSince;
 
 /// The remains of the last load of an ordered entry, until the next one.
 pub(super) struct Dropped {
@@ -58,11 +59,11 @@ impl<S: ShardSys> Active<S> {
     fn expects_handover(&self, now: Monotonic) -> bool {
         self.machine.borrow().awaits_former_workers()
             && self.inheritance.applied.borrow().is_none()
-            && now < self.log.led_since.get().0.plus_ms(DRAIN_HOLD_MS)
+            && now < self.log.led_since().at.plus_ms(DRAIN_HOLD_MS)
     }
 
     fn inherit(&self, handover: &Handover) {
-        let (since, end) = self.log.led_since.get();
+        let LedSince { at: since, end, .. } = self.log.led_since();
         let lost = self.inheritance.lost.get();
         self.machine.borrow_mut().inherit(handover, Takeover { since, end }, lost, self.log.sys.now());
     }
@@ -132,7 +133,7 @@ impl<S: ShardSys> Shares<S> {
         let dropped = entry.dropped.borrow();
         let dropped = dropped.as_ref().filter(|it| !it.is_sent && !self.shard.stopping.get())?;
         let catalog = self.shard.catalog();
-        let led = self.led_log(entry.partition).ok().filter(|(log, _)| log.led_since_epoch.get() <= dropped.epoch);
+        let led = self.led_log(entry.partition).ok().filter(|(log, _)| log.led_since().epoch <= dropped.epoch);
         let (epoch, run) = match led {
             Some((_, epoch)) if self.is_retired(entry) && catalog.is_only_broker() => (epoch, catalog.broker_epoch),
             None if catalog.leadership(entry.partition).epoch() > dropped.epoch => {
@@ -174,7 +175,7 @@ impl<S: ShardSys> Shares<S> {
 
     /// Gives a new load all that is known of the workers of earlier ones.
     pub(super) fn begin_inheritance(&self, entry: &Entry<S>, active: &Active<S>, stored: Option<Arc<Handover>>) {
-        let own = entry.dropped.take().filter(|dropped| dropped.epoch >= active.log.led_since_epoch.get());
+        let own = entry.dropped.take().filter(|dropped| dropped.epoch >= active.log.led_since().epoch);
         if let Some(own) = own {
             active.inheritance.lost.set(entry.takeover.get());
             if active.machine.borrow().awaits_former_workers() {
@@ -196,7 +197,7 @@ impl<S: ShardSys> Shares<S> {
         }
         let now = self.shard.sys.now();
         // After a crash none ever comes, so the looks get rarer.
-        let quarter_ms = (now.since_ns(active.log.led_since.get().0) / 4_000_000).max(HANDOVER_POLL_MS_MIN);
+        let quarter_ms = (now.since_ns(active.log.led_since().at) / 4_000_000).max(HANDOVER_POLL_MS_MIN);
         let pause_ms = if applied.borrow().is_some() { quarter_ms.min(HANDOVER_HELD_POLL_MS) } else { quarter_ms };
         ask_at.set(if self.shard.catalog().is_only_broker() { Monotonic(u64::MAX) } else { now.plus_ms(pause_ms) });
     }
@@ -206,12 +207,12 @@ impl<S: ShardSys> Shares<S> {
         let catalog = self.shard.catalog();
         let follows = if handover.run == BrokerEpoch::NONE {
             // An earlier run of the only broker may have led in the same epoch.
-            !catalog.is_only_broker() && self.alone_at.get() < Some(active.log.led_since.get().0)
+            !catalog.is_only_broker() && self.alone_at.get() < Some(active.log.led_since().at)
         } else {
             catalog.start.cleanly_stopped == Some(handover.run)
         };
         // The restart of the only broker raises the epoch of a tiered partition.
-        let first = LeaderEpoch(active.log.led_since_epoch.get().0 - i32::from(handover.run != BrokerEpoch::NONE));
+        let first = LeaderEpoch(active.log.led_since().epoch.0 - i32::from(handover.run != BrokerEpoch::NONE));
         follows && (first..=active.leader_epoch.get()).contains(&handover.epoch)
     }
 }

@@ -35,7 +35,7 @@ use super::state::{Active, Entry, Phase};
 use super::{Shares, error_of};
 use crate::logging::Printable;
 use crate::shard::ShardSys;
-use crate::storage::{ListItem, ListTarget, PartitionLog};
+use crate::storage::{LedSince, ListItem, ListTarget, PartitionLog};
 use crate::task_sync::Mutex;
 
 impl<S: ShardSys> Shares<S> {
@@ -64,7 +64,7 @@ impl<S: ShardSys> Shares<S> {
         entry.is_load_doubted.set(false);
         let mut stored = self.read_within_log(entry, &log, leader_epoch).await.map_err(for_client)?;
         // A group without a start has got no record yet.
-        let (since, end) = log.led_since.get();
+        let LedSince { at: since, end, .. } = log.led_since();
         let takeover = (stored.start >= Offset(0)).then(|| Takeover { since, end }.and(entry.takeover.get()));
         if stored.start < Offset(0) {
             // Kafka stores the start only with the first acknowledgement. With `latest`, a restart before that skips
@@ -119,7 +119,7 @@ impl<S: ShardSys> Shares<S> {
         let stored = self.read(entry, epoch).await?;
         // The former leader could write until now. The high watermark is no bound: that of a new leader lags.
         let inherited = inherited.filter(|(state_epoch, _)| *state_epoch == stored.state_epoch);
-        let end = inherited.map_or(log.machine.borrow().log_end(), |(_, end)| end);
+        let end = inherited.map_or(log.machine().log_end(), |(_, end)| end);
         if stored.end() > end { self.rewind(entry, log, epoch, stored, end).await } else { Ok(stored) }
     }
 
@@ -129,13 +129,13 @@ impl<S: ShardSys> Shares<S> {
         entry: &Entry<S>,
         log: &PartitionLog<S>,
     ) -> Result<Option<(StoredState, Offset)>, ApiError> {
-        if log.led_since_epoch.get() == LeaderEpoch(0) {
+        if log.led_since().epoch == LeaderEpoch(0) {
             return Ok(None);
         }
         let (partitions, retries) = (vec![state_partition(entry.partition)], self.coordinator.retries());
         let summary = self.coordinator.summaries(&entry.group.id, partitions, retries).await.pop().transpose()?;
         let Some(summary) = summary.filter(|it| it.start >= Offset(0)) else { return Ok(None) };
-        if !(LeaderEpoch(0)..log.led_since_epoch.get()).contains(&summary.leader_epoch) {
+        if !(LeaderEpoch(0)..log.led_since().epoch).contains(&summary.leader_epoch) {
             return Ok(None);
         }
         let (epoch_end, end) = (end_of_epoch(log, summary.leader_epoch), self.first_unknown_in(summary, log));
@@ -144,7 +144,7 @@ impl<S: ShardSys> Shares<S> {
             Err(error) if error.code != ErrorCode::FENCED_LEADER_EPOCH => return Err(error),
             _ => return Ok(None),
         };
-        let kept_end = stored.end().min(end.unwrap_or(log.machine.borrow().log_end()));
+        let kept_end = stored.end().min(end.unwrap_or(log.machine().log_end()));
         if let Some(first) = epoch_end.filter(|it| *it < kept_end) {
             self.note_possible_skip(entry, log, first..kept_end);
         }
@@ -153,8 +153,8 @@ impl<S: ShardSys> Shares<S> {
 
     /// The first record that an inherited state cannot know. A wrong answer would repeat finished jobs.
     fn first_unknown_in(&self, summary: Summary, log: &PartitionLog<S>) -> Option<Offset> {
-        let (image, log_end) = (&self.shard.catalog().image, log.machine.borrow().log_end());
-        let ((since, inherited_end), first_epoch) = (log.led_since.get(), log.led_since_epoch.get());
+        let (image, log_end) = (&self.shard.catalog().image, log.machine().log_end());
+        let LedSince { at: since, end: inherited_end, epoch: first_epoch } = log.led_since();
         let stored = summary.leader_epoch;
         if summary.is_epoch_exact {
             return end_of_epoch(log, stored);
@@ -267,6 +267,6 @@ impl<S: ShardSys> Shares<S> {
 }
 
 fn end_of_epoch<S: ShardSys>(log: &PartitionLog<S>, epoch: LeaderEpoch) -> Option<Offset> {
-    let machine = log.machine.borrow();
+    let machine = log.machine();
     machine.epochs().end_of(epoch, machine.log_end()).map(|it| it.end_offset)
 }

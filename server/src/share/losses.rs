@@ -32,7 +32,7 @@ pub(super) struct LossLog {
 impl Group {
     pub(super) fn take_losses<S: Sys>(&self, active: &Active<S>, machine: &mut SharePartition) {
         if machine.losses != Losses::default() {
-            if active.log.machine.borrow().settings().compaction.is_none() {
+            if active.log.machine().settings().compaction.is_none() {
                 machine.losses.missing = std::mem::take(&mut machine.losses.compaction);
             }
             self.losses.add(&self.id, &active.log.name, std::mem::take(&mut machine.losses), active.log.sys.now());

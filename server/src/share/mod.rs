@@ -139,8 +139,7 @@ impl<S: ShardSys> Shares<S> {
 
     pub(crate) async fn report(&self) -> ShareReport {
         let waits = self.report_waits().await;
-        let catalog = self.shard.catalog();
-        let directory = (self.shard.sys.shard() == FIRST_SHARD).then_some(&catalog.start.share_sessions);
+        let directory = (self.shard.sys.shard() == FIRST_SHARD).then_some(&self.shard.node().share_sessions);
         ShareReport {
             counts: *self.counts.borrow(),
             partitions: self.entries.borrow().len(),

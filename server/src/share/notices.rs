@@ -41,7 +41,7 @@ impl Allowance {
 
 impl<S: ShardSys> Shares<S> {
     pub(super) fn note_first_start(&self, entry: &Entry<S>, log: &PartitionLog<S>, start: Offset) {
-        let skipped = start.0 - log.machine.borrow().log_start().0;
+        let skipped = start.0 - log.machine().log_start().0;
         if skipped > 0 && self.notices.first_starts.take(self.shard.sys.now()) {
             // The group's id stays out of the command, because a client chooses it and an operator pastes it.
             tracing::warn!(

@@ -36,7 +36,7 @@ impl<S: ShardSys> Shares<S> {
             let offset = opened.offsets.end;
             active.machine.borrow_mut().learn(opened);
             if let Some(error) = error {
-                let remedy = if active.log.machine.borrow().is_remote(offset) {
+                let remedy = if active.log.machine().is_remote(offset) {
                     "It goes on when the remote store serves that batch."
                 } else {
                     "Let another replica lead, or reset the group's offset past that batch."
@@ -94,12 +94,8 @@ impl<S: ShardSys> Shares<S> {
             None => Bytes::new(),
             // Opened records may stay for long, and must not keep a range of the remote cache.
             Some((Place::Remote(batches), _)) => Bytes::copy_from_slice(&batches),
-            Some((Place::File(file, cached, position), bytes)) => {
-                let len = usize::try_from(bytes).unwrap_or(usize::MAX);
-                match self.shard.tail_cache.read(&cached, position, len) {
-                    Some(stored) => stored,
-                    None => sys.read_at(&file, position, len).await?,
-                }
+            Some((Place::Local(batches), bytes)) => {
+                self.shard.storage.read(&batches, usize::try_from(bytes).unwrap_or(usize::MAX)).await?
             }
         };
         if is_cheap_to_open(&stored) {

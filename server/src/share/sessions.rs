@@ -25,7 +25,7 @@ impl<S: ShardSys> Shares<S> {
     pub(crate) async fn open_session(&self, peer: &Peer, key: &SessionKey) -> Result<Arc<Session>, ErrorCode> {
         let catalog = self.shard.catalog();
         let (session, replaced) =
-            catalog.start.share_sessions.open(key, sessions_max(&catalog.broker), self.shard.sys.shards())?;
+            self.shard.node().share_sessions.open(key, sessions_max(&catalog.broker), self.shard.sys.shards())?;
         peer.share_sessions.borrow_mut().retain(|_, session| !session.is_closed());
         peer.share_sessions.borrow_mut().insert(session.key.clone(), Arc::clone(&session));
         if let Some(replaced) = replaced {
@@ -42,21 +42,21 @@ impl<S: ShardSys> Shares<S> {
         epoch: i32,
     ) -> Result<Arc<Session>, ErrorCode> {
         let own = peer.share_sessions.borrow().get(key).filter(|session| !session.is_closed()).cloned();
-        let session = own.or_else(|| self.shard.catalog().start.share_sessions.find(key));
+        let session = own.or_else(|| self.shard.node().share_sessions.find(key));
         let session = session.ok_or(ErrorCode::SHARE_SESSION_NOT_FOUND)?;
         session.advance(epoch).map(|()| session)
     }
 
     /// Closes a session and releases its records, unless a later session has replaced it.
     pub(crate) async fn close_session(&self, session: &Session) {
-        if self.shard.catalog().start.share_sessions.close(session) {
+        if self.shard.node().share_sessions.close(session) {
             self.close_feeds(session, SessionEnd::Closed(Ending::Clean)).await;
         }
     }
 
     /// As [`close_session`](Self::close_session), but its member has not asked for that, and may still be working.
     pub(crate) async fn drop_session(&self, session: &Session) {
-        if self.shard.catalog().start.share_sessions.close(session) {
+        if self.shard.node().share_sessions.close(session) {
             let (owners, mut oldest) = (session.state().partitions.owners.clone(), self.shard.sys.now());
             for owner in owners {
                 oldest = oldest.min(self.shard.call(owner, OldestShareLock(session.id)).await.unwrap_or(oldest));

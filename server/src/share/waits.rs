@@ -101,9 +101,9 @@ async fn overdue_ms<S: ShardSys>(active: &Active<S>, mut from: Offset) -> Option
         if from >= visible_end(active) {
             return Some(0);
         }
-        if active.log.machine.borrow().is_remote(from) {
+        if active.log.machine().is_remote(from) {
             // A metric starts no download. The record is at least as old as the newest of its segment.
-            return overdue_since(active, active.log.remote_time(from)?, settings.delay_ms);
+            return overdue_since(active, active.log.remote_reader().max_timestamp(from)?, settings.delay_ms);
         }
         let query = BatchQuery {
             offsets: from..from.plus(SHARE_OVERDUE_READ_OFFSETS),

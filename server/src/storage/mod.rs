@@ -1,47 +1,211 @@
 //! The partitions' logs on disk. This module carries out the decisions of `corelane_core::partition` and
 //! `corelane_core::log`.
 //!
-//! Each partition has a [`PartitionLog`] on the shard that owns it. Its parts keep their fields to themselves, each in
-//! its own module. The flows that need several parts are methods of `PartitionLog`.
+//! Each shard has a [`Storage`], which opens its logs. ARCHITECTURE.md draws the layers below it. They are private, so
+//! this file has the only exports.
 //!
 //! Large operations that are rare, such as opening, cleaning and truncating, return boxed futures and are never
 //! inlined. Their code would otherwise be compiled again into each caller.
 //!
-//! A recovery cuts only data that a crash can have torn. Other damage takes that one partition offline. The small
-//! writes that a start, an election or a deletion needs go through `files::reserve_file`.
+//! A recovery cuts only data that a crash can have torn. Other damage takes that one partition offline.
 
 mod disk;
 mod jobs;
 mod local;
 mod log;
 mod remote;
+mod state;
+#[cfg(test)]
+mod tests;
 
+use std::cell::OnceCell;
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use corelane_core::base::{NodeId, Uuid};
+use corelane_core::config::BrokerConfig;
+use corelane_core::limits::{MachineLimits, REMOTE_CACHE_BYTES};
+
+pub(crate) use self::disk::{
+    Availability, CLEAN_SHUTDOWN, CheckpointOffsets, CheckpointScope, CheckpointTexts, Checkpoints, DiskId,
+    FailingLogs, Fate, Location, LogDirectories, LogDirectory, LogName, LowerEntries, MoveFolder, PARTITION_METADATA,
+    Priority, RECOVERY_POINTS, Reserve, RunFile, checkpoints, failed_sync, has_log, has_lost_journal, is_unusable_log,
+    remove_topics, remove_tree, rename_folder, replay_all, report_unusable_log, reserve_file, retire_refused,
+    unless_stalled, unusable, unusable_log,
+};
+use self::disk::{Disk, LogLocations, choose_disk};
+pub(crate) use self::jobs::{
+    CleaningLimits, DeleteRecordsItem, DirtyLog, EarlierSegments, LogCopy, LogMove, MoveError, MoveId, SwitchError,
+    begin_move, compaction, cut_records, key_bytes_for, retention, tiered, truncation,
+};
+use self::jobs::{CleaningPermits, LogMoves};
+pub use self::local::UnsyncedReport;
+pub(crate) use self::local::{
+    BatchList, BatchQuery, LeaderEpochFile, OpenOptions, Place, Range, SegmentCopy, Snapshot, StoredBatches, scan_whole,
+};
+use self::local::{OpenFiles, SharedClock, SharedFiles, TailCache};
+pub use self::log::PartitionReport;
+pub(crate) use self::log::{
+    Acks, AppendItem, AppendResult, AppendResults, Appended, BEHIND_REFUSAL, ConfirmSettings, Doubted, EpochEndItem,
+    EpochEndResult, Incoming, Interest, LedSince, ListItem, ListResult, ListTarget, LogHooks, LogOrError, LogView,
+    MarkerItem, OnProgress, PartitionLog, ReadItem, ReadResult, SegmentsItem, VerifyWithCoordinator, Watch, Watcher,
+    list_offset, producers, read, readable, segment_offsets,
+};
+use self::log::{DueLogs, ProducerTotal, SharedParts, WideWindows, WriteBatcher};
+use self::remote::NodeDownloads;
+pub(crate) use self::remote::{
+    CheckStore, Freshness, HistoryResult, InstallError, MetadataUnavailable, RemoteRecords, RemoteTier, SampledSegment,
+};
+pub(crate) use self::state::State;
+use crate::counters::Counters;
+use crate::counters::latency::Stages;
+use crate::sys::Sys;
 pub(crate) use corelane_core::record::AppendError;
 pub(crate) use corelane_core::replication::PartitionKey;
 
-pub(crate) use self::disk::{
-    Availability, CLEAN_SHUTDOWN, CheckpointOffsets, CheckpointScope, CheckpointTexts, Checkpoints, DirectoryUse,
-    FailingLogs, Fate, Journal, Location, LogDirectories, LogDirectory, LogLocations, LogName, LowerEntries,
-    MoveFolder, PARTITION_METADATA, Priority, RECOVERY_POINTS, Reserve, RunFile, checkpoints, failed_sync, has_log,
-    has_lost_journal, is_unusable_log, remove_topics, remove_tree, rename_folder, replay_all, report_unusable_log,
-    reserve_file, retire_refused, unusable, unusable_log,
-};
-pub(crate) use self::jobs::{
-    CleaningLimits, CleaningPermits, DirtyLog, Doubted, EarlierSegments, InstallError, LogCopy, LogMove, LogMoves,
-    MoveError, MoveId, SwitchError, Target, key_bytes_for,
-};
-pub(crate) use self::local::{
-    BatchList, BatchQuery, Cached, DeleteRecordsItem, LeaderEpochFile, OpenFiles, Place, SegmentCopy, SharedClock,
-    Snapshot, TailCache, await_directory, delete_records, producers, scan_whole,
-};
-pub(crate) use self::log::{
-    Acks, AppendItem, AppendResult, AppendResults, Appended, BEHIND_REFUSAL, ConfirmSettings, DueLogs, EpochEndItem,
-    EpochEndResult, Incoming, Interest, ListItem, ListResult, ListTarget, LogOrError, LogView, MarkerItem, OnProgress,
-    OpenOptions, PartitionLog, ProducerTotal, Range, ReadItem, ReadResult, SegmentsItem, State, VerifyWithCoordinator,
-    Watch, Watcher, WideWindows, WriteBatcher, list_offset, open_partition_log, read, readable, segment_offsets,
-    unless_stalled,
-};
-pub use self::log::{PartitionReport, UnsyncedReport};
-pub(crate) use self::remote::{
-    CheckStore, Freshness, HistoryResult, MetadataUnavailable, NodeDownloads, RemoteRecords, RemoteTier, SampledSegment,
-};
+/// The part of storage that all shards of a node share.
+#[derive(Debug, Default)]
+pub(crate) struct NodeStorage {
+    pub(crate) directories: LogDirectories,
+    pub(crate) locations: LogLocations,
+    pub(crate) moves: LogMoves,
+    pub(crate) cleaning_permits: Arc<CleaningPermits>,
+    pub(crate) retention_clock: Arc<SharedClock>,
+    pub(crate) producer_total: Arc<ProducerTotal>,
+    pub(crate) remote_downloads: Arc<NodeDownloads>,
+    wide_windows: Arc<WideWindows>,
+}
+
+impl NodeStorage {
+    pub(crate) fn new(directories: LogDirectories, config: &BrokerConfig, machine: MachineLimits) -> Self {
+        Self {
+            directories,
+            retention_clock: Arc::new(SharedClock::new(config.takes_members())),
+            producer_total: Arc::new(ProducerTotal::new(machine.producers())),
+            ..Self::default()
+        }
+    }
+}
+
+/// The disks of one shard, and everything that its logs share.
+pub(crate) struct Storage<S: Sys> {
+    sys: S,
+    node_id: NodeId,
+    may_use_direct_io: bool,
+    journal_bytes: u64,
+    stages: Rc<Stages>,
+    pub(crate) write_batcher: Rc<WriteBatcher<S>>,
+    pub(crate) tail_cache: Rc<TailCache>,
+    pub(crate) open_files: Rc<OpenFiles<S>>,
+    pub(crate) due_logs: Rc<DueLogs>,
+    /// `None` if tiered storage is off.
+    pub(crate) remote_tier: Option<Rc<RemoteTier<S>>>,
+    started: OnceCell<Started<S>>,
+}
+
+/// The parts that exist once the start has locked the data directories.
+struct Started<S: Sys> {
+    node: Arc<NodeStorage>,
+    disks: Vec<Rc<Disk<S>>>,
+}
+
+impl<S: Sys> Storage<S> {
+    pub(crate) fn new(sys: &S, config: &BrokerConfig, machine: MachineLimits, counters: &Counters) -> Self {
+        let remote_tier = config.remote.as_ref().map(|remote| {
+            let cache_bytes = remote.cache_bytes.unwrap_or(machine.buffer_bytes(REMOTE_CACHE_BYTES) as u64);
+            RemoteTier::new(sys, Arc::clone(&remote.store), Rc::clone(&counters.remote), cache_bytes)
+        });
+        Self {
+            sys: sys.clone(),
+            node_id: config.node_id,
+            may_use_direct_io: config.append_engine.goes_past_the_cache(),
+            journal_bytes: config.journal_bytes,
+            stages: Rc::clone(&counters.stages),
+            write_batcher: Rc::default(),
+            tail_cache: Rc::new(TailCache::new(sys.shard())),
+            open_files: OpenFiles::new(machine, sys.shards()),
+            due_logs: Rc::default(),
+            remote_tier,
+            started: OnceCell::new(),
+        }
+    }
+
+    /// Gives the shard a disk for each data directory. No log can be opened before.
+    pub(crate) fn start(&self, node: Arc<NodeStorage>, lower_entries: &dyn Fn(DiskId) -> LowerEntries) {
+        let directories = &node.directories;
+        let disk = |id| Disk::new(&self.sys, directories, id, self.journal_bytes, &self.stages, lower_entries(id));
+        let disks = directories.iter().map(|(id, _)| Rc::new(disk(id))).collect();
+        assert!(self.started.set(Started { node, disks }).is_ok(), "a node starts once");
+    }
+
+    /// Empty before the start.
+    pub(crate) fn disks(&self) -> &[Rc<Disk<S>>] {
+        self.started.get().map_or(&[], |started| &started.disks)
+    }
+
+    pub(crate) fn disk(&self, id: DiskId) -> &Rc<Disk<S>> {
+        &self.disks()[id.index()]
+    }
+
+    /// Chooses the disk of a new log. It is the `wanted` directory unless that is cordoned, full or has failed.
+    pub(crate) async fn choose_disk(&self, wanted: Option<Uuid>) -> DiskId {
+        choose_disk(&self.sys, self.disks(), wanted).await
+    }
+
+    /// Opens the log of a partition, and creates it if it is new.
+    ///
+    /// # Errors
+    /// The disk fails, or the log is [refused](unusable) for its content.
+    pub(crate) async fn open(
+        &self,
+        disk: DiskId,
+        options: OpenOptions<'_>,
+        hooks: LogHooks<S>,
+    ) -> io::Result<Rc<PartitionLog<S>>> {
+        let shared = self.shared_parts(self.node());
+        PartitionLog::open(&self.sys, Rc::clone(self.disk(disk)), shared, options, hooks).await
+    }
+
+    /// Opens the metadata log. It is never tiered, writes through the page cache, and counts for no limit of the
+    /// partitions.
+    ///
+    /// # Errors
+    /// As for [`open`](Self::open).
+    pub(crate) async fn open_metadata_log(&self, options: OpenOptions<'_>) -> io::Result<Rc<PartitionLog<S>>> {
+        let shared = self.shared_parts(&NodeStorage::default());
+        let files = SharedFiles { may_use_direct_io: false, has_remote_tier: false, ..shared.files };
+        let shared = SharedParts { files, due_logs: Rc::default(), remote_tier: None, ..shared };
+        let disk = Rc::new(Disk::of_metadata_log(&self.node().directories));
+        PartitionLog::open(&self.sys, disk, shared, options, LogHooks::none()).await
+    }
+
+    /// Reads the first `len` bytes of batches that any shard has found.
+    pub(crate) async fn read(&self, batches: &StoredBatches<S::File>, len: usize) -> io::Result<Bytes> {
+        batches.read(&self.sys, &self.tail_cache, len).await
+    }
+
+    fn node(&self) -> &NodeStorage {
+        &self.started.get().expect("logs are opened after the start").node
+    }
+
+    fn shared_parts(&self, node: &NodeStorage) -> SharedParts<S> {
+        SharedParts {
+            node: self.node_id,
+            files: SharedFiles {
+                stages: Rc::clone(&self.stages),
+                open_files: Rc::clone(&self.open_files),
+                tail_cache: Rc::clone(&self.tail_cache),
+                may_use_direct_io: self.may_use_direct_io,
+                has_remote_tier: self.remote_tier.is_some(),
+            },
+            write_batcher: Rc::clone(&self.write_batcher),
+            due_logs: Rc::clone(&self.due_logs),
+            remote_tier: self.remote_tier.clone(),
+            retention_clock: Arc::clone(&node.retention_clock),
+            wide_windows: Arc::clone(&node.wide_windows),
+            producer_total: Arc::clone(&node.producer_total),
+        }
+    }
+}

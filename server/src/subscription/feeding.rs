@@ -17,7 +17,7 @@ use crate::request::peer::SubscriptionId;
 use crate::shard::ShardSys;
 use crate::shard::calls::Mail;
 use crate::shard::notices::{Change, Finding, Found, Notice, Reader, RowId, Subscribe, Wakes};
-use crate::storage::{Cached, Interest, LogOrError, PartitionKey, ReadItem, ReadResult, State, Watch, Watcher, read};
+use crate::storage::{Interest, LogOrError, PartitionKey, ReadItem, ReadResult, State, Watch, Watcher, read};
 use crate::sys::Class;
 use crate::task_sync::first_of;
 
@@ -224,10 +224,10 @@ impl<S: ShardSys> Fetches<S> {
         }
     }
 
-    /// Runs for ever, and wakes the held feeds at the end of a [pass](crate::storage::append::passes).
+    /// Runs for ever, and wakes the held feeds at the end of a pass over many logs.
     pub(crate) async fn keep_waking(self: Rc<Self>) {
         let sys = &self.shard.sys;
-        let passes = &self.shard.write_batcher.passes;
+        let passes = &self.shard.storage.write_batcher.passes;
         loop {
             self.wake_held();
             self.feeds.has_held.next().await;
@@ -239,7 +239,7 @@ impl<S: ShardSys> Fetches<S> {
 
     /// Sends the notices of all changes so far, while the budget lasts. Those of one call to append travel together.
     pub(crate) fn send_due_notices(self: &Rc<Self>) {
-        if !self.shard.write_batcher.passes.is_any_open() {
+        if !self.shard.storage.write_batcher.passes.is_any_open() {
             self.wake_held();
         }
         loop {
@@ -295,9 +295,9 @@ impl<S: ShardSys> Fetches<S> {
         let found = notice.findings.iter_mut().flat_map(|finding| &mut finding.found);
         let ranges = found.flat_map(|found| &mut found.result.range);
         if feed.board.reader.takes_records {
-            self.shard.tail_cache.lend(ranges.map(|it| (&mut it.cached, it.position, it.whole_bytes)));
+            self.shard.storage.tail_cache.lend_batches(ranges.map(|it| (&mut it.batches, it.whole_bytes)));
         } else {
-            ranges.for_each(|range| range.cached = Cached::No);
+            ranges.for_each(|range| range.batches.forget_cached());
         }
         self.shard.outbox.post(to, Mail::Notice(notice));
         self.shard.outbox.flushed(to).await;
@@ -312,7 +312,7 @@ impl<S: ShardSys> Fetches<S> {
         }
         // The fetch of a follower raises high watermarks.
         let is_pass = feed.board.reader.replica.is_some() && feed.is_wide();
-        let mut pass = is_pass.then(|| self.shard.write_batcher.passes.begin());
+        let mut pass = is_pass.then(|| self.shard.storage.write_batcher.passes.begin());
         let mut due = feed.due.take();
         let announced = feed.announced.get();
         let answers = feed.unanswered.take();
@@ -391,7 +391,7 @@ impl<S: ShardSys> Fetches<S> {
             log.traffic.fetched(result.error);
             log.load.note_read(result.whole_bytes());
             if !is_put_off && !result.is_remote {
-                log.note_reader(result.range.as_ref().map_or(0, |range| range.bytes));
+                log.local.note_reader(result.range.as_ref().map_or(0, |range| range.bytes));
             }
             log.view(interest) != view
         });
@@ -420,7 +420,7 @@ impl<S: ShardSys> FeedRow<S> {
         *known = entry;
         self.log.replace(log.as_ref().map_or(Weak::new(), Rc::downgrade));
         if let (EntryState::Watched(_), Ok(log)) = (entry.state, log) {
-            let is_remote = reader.replica.is_none() && log.machine.borrow().is_remote(entry.wanted.offset);
+            let is_remote = reader.replica.is_none() && log.machine().is_remote(entry.wanted.offset);
             let interest = if is_remote { Interest::Remote } else { reader.interest(&entry.wanted) };
             known.seen = Some(log.watch(Rc::<Self>::clone(self), interest));
         }

@@ -158,7 +158,8 @@ impl<'a, S: ShardSys> Lease<'a, S> {
             }
             self.read_from_owners(std::mem::take(&mut is_fresh)).await;
             // A client that asks for no wait may take an empty response for the end of the log.
-            let awaits_download = fetches.shard.remote_tier.is_some() && subscription.table.borrow().awaits_download();
+            let awaits_download =
+                fetches.shard.storage.remote_tier.is_some() && subscription.table.borrow().awaits_download();
             let download_deadline = subscription.board.requested_at().plus_ms(REMOTE_FETCH_WAIT_MS);
             let deadline = self.shortened(if awaits_download { deadline.max(download_deadline) } else { deadline });
             let may_wait = fetches.shard.sys.now() < deadline && !fetches.shard.stopping.get() && !peer.has_ended();

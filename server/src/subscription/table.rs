@@ -15,7 +15,7 @@ use corelane_core::protocol::ErrorCode;
 
 use crate::request::handover::SessionKey;
 use crate::shard::notices::{Change, Finding, Found, RowId};
-use crate::storage::{Cached, PartitionKey, ReadResult, read};
+use crate::storage::{PartitionKey, ReadResult, read};
 
 /// Whether two partitions belong to one topic. A shared name is compared by pointer, so its length does not matter.
 pub(crate) fn is_same_topic((a_name, a): &SessionKey, (b_name, b): &SessionKey) -> bool {
@@ -378,7 +378,7 @@ impl<File> Table<File> {
     pub(crate) fn drop_cached(&mut self) {
         for number in &self.touched {
             if let Some(range) = self.rows[*number as usize].found.as_mut().and_then(|it| it.result.range.as_mut()) {
-                range.cached = Cached::No;
+                range.batches.forget_cached();
             }
         }
     }

@@ -25,21 +25,21 @@ fn is_loss(error: &StoreError) -> bool {
 impl<S: ShardSys> TieredPartition<S> {
     /// The copies of the local records, up to the first gap.
     pub(super) fn local_copies(&self) -> Vec<Readable> {
-        let machine = self.log.machine.borrow();
-        let history = self.log.remote_history().unwrap_or_default();
+        let machine = self.log.machine();
+        let history = self.log.remote_reader().history().unwrap_or_default();
         history.chain(machine.local_start(), machine.lineage()).collect()
     }
 
     /// The first local offset that `copy` has and is not confirmed for.
     fn unconfirmed_from(&self, copy: &Readable) -> Offset {
         let confirmed_to = self.confirmed.borrow().get(&copy.segment.id).copied();
-        confirmed_to.unwrap_or(copy.segment.start).max(self.log.machine.borrow().local_start())
+        confirmed_to.unwrap_or(copy.segment.start).max(self.log.machine().local_start())
     }
 
     /// The next copy, in a circle, all of whose records are local.
     fn next_to_patrol(&self) -> Option<Arc<RemoteSegment>> {
-        let machine = self.log.machine.borrow();
-        let history = self.log.remote_history().unwrap_or_default();
+        let machine = self.log.machine();
+        let history = self.log.remote_reader().history().unwrap_or_default();
         let local_start = machine.local_start();
         let next = history.finished_from(local_start).find(|it| {
             Some((it.start, it.id)) > self.patrolled.get()
@@ -146,24 +146,24 @@ impl<S: ShardSys> Tiering<S> {
         let log = &partition.log;
         let from = partition.unconfirmed_from(copy);
         let (term, end) = {
-            let machine = log.machine.borrow();
+            let machine = log.machine();
             let decided_to = machine.segment_start_at(machine.last_stable_offset());
             let shared_end = machine.lineage().shared_end(&copy.segment);
             (machine.leadership(), shared_end.min(decided_to).min(machine.durable_segment()))
         };
         let is_unchanged = || {
-            let has_records = log.machine.borrow().local_start() <= from
-                && log.machine.borrow().lineage().shared_end(&copy.segment) >= end;
+            let has_records =
+                log.machine().local_start() <= from && log.machine().lineage().shared_end(&copy.segment) >= end;
             has_records && self.is_in_term(partition, term)
         };
         if from >= end || !is_unchanged() {
             return Ok(());
         }
-        let local = log.local_records(from..end).await;
+        let local = log.local.local_records(from..end).await;
         if !is_unchanged() {
             return Ok(());
         }
-        match log.read_back(copy, from..end, local?).await {
+        match log.remote_reader().read_back(copy, from..end, local?).await {
             Ok(true) => {
                 partition.note_found(&copy.segment, Flaw::OtherRecords);
                 partition.confirmed.borrow_mut().insert(copy.segment.id, end);

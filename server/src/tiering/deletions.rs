@@ -17,7 +17,7 @@ use super::{StepError, TieredPartition, Tiering, record};
 use crate::shard::ShardSys;
 use crate::shard::calls::WriteCheckpoints;
 use crate::shard::topology::FIRST_SHARD;
-use crate::storage::{CheckpointScope, PartitionLog};
+use crate::storage::{CheckpointScope, PartitionLog, tiered};
 
 impl<S: ShardSys> Tiering<S> {
     /// Returns the reason if the log has a gap.
@@ -30,11 +30,11 @@ impl<S: ShardSys> Tiering<S> {
         let log = &partition.log;
         loop {
             let was_tiered = log.is_tiered();
-            let settings = log.machine.borrow().settings().clone();
+            let settings = log.machine().settings().clone();
             let is_due = || {
                 self.leads(partition, epoch)
                     && log.is_tiered() == was_tiered
-                    && *log.machine.borrow().settings() == settings
+                    && *log.machine().settings() == settings
                     && !self.shard.awaits_settings_of(log.key.topic)
             };
             let mut expiry = self.decide(log, epoch, history).await?;
@@ -43,7 +43,7 @@ impl<S: ShardSys> Tiering<S> {
             if !was_tiered && !expiry.deletions.iter().all(is_needless) && self.awaits_refetch(log).await {
                 expiry.deletions.retain(is_needless);
             }
-            if expiry.log_start > log.machine.borrow().log_start() || !expiry.deletions.is_empty() {
+            if expiry.log_start > log.machine().log_start() || !expiry.deletions.is_empty() {
                 self.shard.try_to_catch_up().await;
             }
             if !is_due() {
@@ -51,14 +51,14 @@ impl<S: ShardSys> Tiering<S> {
             }
             self.count(log, &expiry);
             let (log_start, active) = {
-                let machine = log.machine.borrow();
+                let machine = log.machine();
                 (machine.log_start(), *machine.active())
             };
-            if expiry.log_start > log_start && active.bytes > 0 && expiry.log_start >= log.machine.borrow().log_end() {
-                log.end_active_segment().await;
+            if expiry.log_start > log_start && active.bytes > 0 && expiry.log_start >= log.machine().log_end() {
+                tiered::end_active_segment(log).await;
             }
             if expiry.log_start > log_start || !expiry.deletions.is_empty() {
-                log.expire_below(expiry.log_start, &is_due).await?;
+                tiered::expire_below(log, expiry.log_start, &is_due).await?;
             }
             let gap = expiry.gap.map(|(start, end)| {
                 format!(
@@ -67,7 +67,7 @@ impl<S: ShardSys> Tiering<S> {
                     end.plus(-1)
                 )
             });
-            if expiry.deletions.is_empty() || log.machine.borrow().log_start() < expiry.log_start {
+            if expiry.deletions.is_empty() || log.machine().log_start() < expiry.log_start {
                 return Ok(gap);
             }
             let deleted = self.delete(log, &expiry.deletions, &is_due).await;
@@ -85,16 +85,16 @@ impl<S: ShardSys> Tiering<S> {
         let catalog = self.shard.newest_catalog();
         let Some(topic) = catalog.topic_by_id(log.key.topic) else { return };
         let is_set = topic.settings.overrides.get(DELETION_SETTING).is_some_and(|value| is_on(value));
-        log.request_remote_deletion(!log.is_tiered() && (is_set || log.is_deletion_requested()));
+        tiered::request_remote_deletion(log, !log.is_tiered() && (is_set || log.is_deletion_requested()));
     }
 
     async fn decide(&self, log: &PartitionLog<S>, epoch: LeaderEpoch, history: RemoteHistory) -> io::Result<Expiry> {
-        let file_times = log.file_times().await?;
+        let file_times = tiered::file_times(log).await?;
         // The local start may have risen by a newer one.
-        let history = log.note_remote_history(history);
+        let history = log.remote_reader().note_history(history);
         let now = log.retention_clock.time(&self.shard.sys);
-        let log_start = log.machine.borrow().log_start();
-        let tiered = log.machine.borrow().tiered_log(&file_times, self.shard.sys.wall());
+        let log_start = log.machine().log_start();
+        let tiered = log.machine().tiered_log(&file_times, self.shard.sys.wall());
         let deletes_all = log.is_deletion_requested();
         let is_small = history.len() <= self.shard.sys.inline_cost_max(REMOTE_INLINE_SEGMENTS_MAX);
         let decide = move || match tiered {
@@ -127,7 +127,7 @@ impl<S: ShardSys> Tiering<S> {
         if !log.directory_settled().await {
             return Ok(None);
         }
-        let directory = self.shard.catalog().start.directories.index_of(log);
+        let directory = log.disk();
         let stored = self.shard.call(FIRST_SHARD, WriteCheckpoints(directory, CheckpointScope::LogStarts)).await;
         stored.map_err(|error| io::Error::other(error.to_string()))?;
         if !is_due() {
@@ -135,7 +135,7 @@ impl<S: ShardSys> Tiering<S> {
         }
         let update = |segment: &RemoteSegment, state: SegmentState| {
             // If tiering is turned on again, a leader that lacks these records must not take them for expired.
-            let is_kept = !log.is_tiered() && segment.end > log.machine.borrow().log_start();
+            let is_kept = !log.is_tiered() && segment.end > log.machine().log_start();
             let marked = is_kept.then(|| segment.marked(Tag::Replaced));
             marked.as_ref().unwrap_or(segment).update(state, log.node, self.shard.sys.wall())
         };

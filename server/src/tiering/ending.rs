@@ -20,7 +20,7 @@ use corelane_core::replication::{Refetch, ReplicaOffsets};
 use super::{Step, StepError, TieredPartition, Tiering};
 use crate::replication::peer::Peer;
 use crate::shard::ShardSys;
-use crate::storage::{EarlierSegments, Freshness, PartitionLog};
+use crate::storage::{EarlierSegments, Freshness, PartitionLog, retention, tiered};
 use crate::sys::Class;
 
 const PURPOSE: &str = "refetcher";
@@ -28,20 +28,20 @@ const PURPOSE: &str = "refetcher";
 /// Follows a change that has turned the tiering of a log on or off. `placement` is of the same metadata as that change.
 pub(crate) fn note_switch<S: ShardSys>(log: &Rc<PartitionLog<S>>, placement: Option<&Partition>) {
     // The controller turns it off only with the user's consent to the deletion.
-    log.request_remote_deletion(!log.is_tiered());
-    if log.machine.borrow().lacks_records() && placement.is_some_and(|placement| leads_in(log, placement)) {
-        let local_start = log.machine.borrow().local_start();
-        log.raise_log_start(local_start);
+    tiered::request_remote_deletion(log, !log.is_tiered());
+    if log.machine().lacks_records() && placement.is_some_and(|placement| leads_in(log, placement)) {
+        let local_start = log.machine().local_start();
+        retention::raise_log_start(log, local_start);
     }
 }
 
 fn leads_in<S: ShardSys>(log: &PartitionLog<S>, placement: &Partition) -> bool {
-    placement.leader == Some(log.node) && log.machine.borrow().leadership() == Leadership::Ours(placement.leader_epoch)
+    placement.leader == Some(log.node) && log.machine().leadership() == Leadership::Ours(placement.leader_epoch)
 }
 
 /// The offsets that are in the log, and not on this disk.
 fn lacking<S: ShardSys>(log: &PartitionLog<S>) -> Range<Offset> {
-    let machine = log.machine.borrow();
+    let machine = log.machine();
     machine.log_start()..machine.local_start()
 }
 
@@ -52,7 +52,7 @@ fn at_broker(replica: NodeId, error: &io::Error) -> io::Error {
 impl<S: ShardSys> Tiering<S> {
     /// Starts to fetch the records that a log lacks, beside its visits.
     pub(super) fn begin_refetch(self: &Rc<Self>, partition: &Rc<TieredPartition<S>>) {
-        if !partition.log.machine.borrow().lacks_records() {
+        if !partition.log.machine().lacks_records() {
             partition.lacks_since.set(None);
             return;
         }
@@ -71,7 +71,7 @@ impl<S: ShardSys> Tiering<S> {
 
     /// Whether a replica in sync may still need the remote copies of the log's records.
     pub(super) async fn awaits_refetch(&self, log: &PartitionLog<S>) -> bool {
-        let Some(placement) = self.placement(log).filter(|_| !log.machine.borrow().lacks_records()) else {
+        let Some(placement) = self.placement(log).filter(|_| !log.machine().lacks_records()) else {
             return true;
         };
         for replica in self.refetchers(&placement).into_iter().filter(|replica| *replica != log.node) {
@@ -107,7 +107,7 @@ impl<S: ShardSys> Tiering<S> {
 
     async fn refetch(&self, partition: &TieredPartition<S>) -> io::Result<()> {
         let log = &partition.log;
-        log.settle_local_start().await?;
+        tiered::settle_local_start(log).await?;
         let Some(placement) = self.placement(log).filter(|_| log.is_intact()) else { return Ok(()) };
         let wanted = lacking(log);
         let source = match placement.leader {
@@ -120,20 +120,20 @@ impl<S: ShardSys> Tiering<S> {
             _ => None,
         };
         let Some((first, source)) = source else { return Ok(()) };
-        if log.is_near_floor() {
+        if log.local.is_near_floor() {
             return Err(io::Error::other("its disk has less than twice the minimum of free space"));
         }
         let _permit = self.refetches.acquire(REFETCHES_AT_ONCE_MAX).await;
         // Retention may have gone on during the wait.
         let offsets = first.max(lacking(log).start)..wanted.end;
-        if offsets.is_empty() || !log.takes_earlier_segments() {
+        if offsets.is_empty() || !tiered::takes_earlier_segments(log) {
             return Ok(());
         }
         let mut segments = EarlierSegments::new(log, wanted.end);
         let copied = self.copy_from(log, &placement, source, offsets, &mut segments).await;
         segments.discard().await?;
         // A higher log start may have made the rest needless.
-        if log.machine.borrow().lacks_records() {
+        if log.machine().lacks_records() {
             copied?;
         }
         tracing::info!(partition = %log.name, %source, start = %lacking(log).end, "replica has the earlier records of its log");
@@ -188,7 +188,7 @@ impl<S: ShardSys> Tiering<S> {
         let is_unchanged = self.placement(log).is_some_and(|now| now.partition_epoch == placement.partition_epoch);
         let is_untiered = !log.is_tiered() && !self.shard.awaits_settings_of(log.key.topic);
         if is_unchanged && is_untiered && leads_in(log, placement) && log.is_intact() {
-            log.raise_log_start(best.map_or(wanted.end, |(first, _)| first));
+            retention::raise_log_start(log, best.map_or(wanted.end, |(first, _)| first));
         }
         Ok(best)
     }
@@ -201,7 +201,7 @@ impl<S: ShardSys> Tiering<S> {
         if self.shard.catalog().topic_by_name(METADATA_TOPIC).is_none() {
             return false;
         }
-        let history = log.load_remote_history(Freshness::Current).await;
+        let history = log.remote_reader().load_history(Freshness::Current).await;
         history.ok().is_none_or(|history| history.has_had_segments())
     }
 
@@ -214,7 +214,7 @@ impl<S: ShardSys> Tiering<S> {
         segments: &mut EarlierSegments<'_, S>,
     ) -> io::Result<()> {
         let mut refetch = {
-            let machine = log.machine.borrow();
+            let machine = log.machine();
             Refetch::new(offsets, machine.epochs().clone(), machine.settings().clone(), self.shard.sys.wall())
         };
         let connected = Peer::connect(&self.shard, log, source, placement.leader_epoch, PURPOSE).await;

@@ -14,15 +14,15 @@ use corelane_core::remote::store::StoreFault;
 
 use super::{StepError, TieredPartition, Tiering};
 use crate::shard::ShardSys;
-use crate::storage::PartitionLog;
+use crate::storage::{PartitionLog, tiered};
 use crate::task_sync::{Either, first_of};
 
 impl<S: ShardSys> TieredPartition<S> {
     /// The first local segment below `end` that has a newer record than all its copies. Those have other records then,
     /// because a restore of the cluster's metadata has let a leader use an epoch twice.
     pub(super) fn first_unlike_its_copies(&self, end: Offset) -> Option<Offset> {
-        let machine = self.log.machine.borrow();
-        let history = self.log.remote_history().unwrap_or_default();
+        let machine = self.log.machine();
+        let history = self.log.remote_reader().history().unwrap_or_default();
         let whole = machine.segments().windows(2).filter(|pair| pair[0].base >= machine.local_start());
         let unlike = whole.take_while(|pair| pair[1].base <= end).find(|pair| {
             for copy in history.chain(pair[0].base, machine.lineage()) {
@@ -41,8 +41,8 @@ impl<S: ShardSys> TieredPartition<S> {
     /// The start of the first local segment that must stay, if all below `wanted` may go.
     fn removable_to(&self, wanted: Offset) -> Offset {
         let confirmed = self.confirmed.borrow();
-        let machine = self.log.machine.borrow();
-        let history = self.log.remote_history().unwrap_or_default();
+        let machine = self.log.machine();
+        let history = self.log.remote_reader().history().unwrap_or_default();
         let mut end = machine.local_start();
         for copy in history.chain(end, machine.lineage()) {
             end = confirmed.get(&copy.segment.id).map_or(end, |to| end.max(copy.end.min(*to)));
@@ -57,19 +57,19 @@ impl<S: ShardSys> TieredPartition<S> {
     fn is_roll_due(&self, is_expired: bool) -> bool {
         let log = &self.log;
         let (active, log_end, settings) = {
-            let machine = log.machine.borrow();
+            let machine = log.machine();
             (*machine.active(), machine.log_end(), machine.settings().clone())
         };
         let needs_room = settings.tiering.is_some_and(|rules| rules.copies)
-            && ((log.is_near_floor() && active.bytes >= REMOTE_SMALL_SEGMENT_BYTES)
-                || (log.is_at_floor() && active.bytes >= REMOTE_FULL_DISK_ROLL_BYTES_MIN));
+            && ((log.local.is_near_floor() && active.bytes >= REMOTE_SMALL_SEGMENT_BYTES)
+                || (log.local.is_at_floor() && active.bytes >= REMOTE_FULL_DISK_ROLL_BYTES_MIN));
         // While older segments wait for their upload, rolls would only make small ones.
         if !(is_expired || needs_room) || self.copied_to() < active.base {
             return false;
         }
         // A segment for each quiet spell would fill the list of remote segments.
         let is_small = |bytes: u64| bytes < REMOTE_SMALL_SEGMENT_BYTES.min(settings.roll.segment_bytes / 2);
-        let history = log.remote_history().unwrap_or_default();
+        let history = log.remote_reader().history().unwrap_or_default();
         let small = history.segments().rev().take(REMOTE_RECENT_COPIES_MAX).filter(|it| is_small(it.bytes)).count();
         needs_room || !is_small(active.bytes) || small < REMOTE_RECENT_COPIES_MAX / 2 || self.copied_to() >= log_end
     }
@@ -88,7 +88,7 @@ impl<S: ShardSys> Tiering<S> {
             partition.kept.take();
             return Ok(());
         }
-        if !log.machine.borrow().has_all_epochs() {
+        if !log.machine().has_all_epochs() {
             // A follower has no epochs for a moment while it replaces its log.
             partition.kept.replace(partition.led_in().map(|_| {
                 "the leader epochs do not cover the oldest records, so nothing is copied; restart this broker, and if \
@@ -97,21 +97,21 @@ impl<S: ShardSys> Tiering<S> {
             }));
             return Ok(());
         }
-        let file_times = log.file_times().await?;
-        let expired = log.machine.borrow().locally_expired(&file_times, self.shard.sys.wall());
+        let file_times = tiered::file_times(log).await?;
+        let expired = log.machine().locally_expired(&file_times, self.shard.sys.wall());
         if partition.is_roll_due(expired.is_some_and(|it| it.includes_active)) {
-            log.end_active_segment().await;
+            tiered::end_active_segment(log).await;
             self.begin_uploads(partition);
         }
         let expired_to = expired.map_or(Offset(0), |expired| expired.log_start);
-        let wanted = if log.is_near_floor() {
+        let wanted = if log.local.is_near_floor() {
             // Each round takes one more segment of every log, until there is room.
-            let second = log.machine.borrow().segments().get(1).map(|second| second.base);
+            let second = log.machine().segments().get(1).map(|second| second.base);
             second.map_or(expired_to, |second| second.max(expired_to))
         } else {
             self.leading.oldest_needed(log.key).map_or(expired_to, |needed| needed.min(expired_to))
         };
-        let first = log.machine.borrow().segments()[0].base;
+        let first = log.machine().segments()[0].base;
         // A store that hangs must not keep the segments whose copies are confirmed.
         let patience = async {
             if partition.removable_to(wanted) <= first {
@@ -128,14 +128,13 @@ impl<S: ShardSys> Tiering<S> {
         let removable_to = unlike.unwrap_or(confirmed_to);
         if removable_to > first {
             let (verified_to, verified) = self.verify_copies(partition, removable_to).await;
-            result = log
-                .remove_copied_segments(&|| partition.removable_to(verified_to))
+            result = tiered::remove_copied_segments(log, &|| partition.removable_to(verified_to))
                 .await
                 .map_err(StepError::from)
                 .and(verified)
                 .and(result);
         }
-        if result.is_ok() && !log.is_near_floor() && partition.is_patrol_due.take() {
+        if result.is_ok() && !log.local.is_near_floor() && partition.is_patrol_due.take() {
             result = self.patrol(partition).await;
         }
         let unlike = unlike.map(|base| {
@@ -152,7 +151,7 @@ impl<S: ShardSys> Tiering<S> {
     /// Returns once the store has had its time, while the disk is near its floor.
     async fn lose_patience(&self, log: &PartitionLog<S>) {
         let sys = &self.shard.sys;
-        while !log.is_near_floor() {
+        while !log.local.is_near_floor() {
             sys.sleep_until(sys.now().plus_ms(RESUME_INTERVAL_MS)).await;
         }
         sys.sleep_until(sys.now().plus_ms(REMOTE_VERIFICATION_MS_MAX)).await;
@@ -162,7 +161,7 @@ impl<S: ShardSys> Tiering<S> {
     /// there. Near the floor, the earlier look counts if the store does not answer.
     async fn verify_copies(&self, partition: &TieredPartition<S>, end: Offset) -> (Offset, Result<(), StepError>) {
         let log = &partition.log;
-        let mut verified_to = log.machine.borrow().local_start();
+        let mut verified_to = log.machine().local_start();
         for copy in partition.local_copies() {
             if verified_to >= end {
                 break;
@@ -171,7 +170,7 @@ impl<S: ShardSys> Tiering<S> {
                 Either::First(Ok(true)) => verified_to = copy.end,
                 Either::First(Ok(false)) => return (verified_to, Ok(())),
                 Either::First(Err(StepError::Store(error)))
-                    if error.fault != StoreFault::NoBucket && log.is_near_floor() =>
+                    if error.fault != StoreFault::NoBucket && log.local.is_near_floor() =>
                 {
                     break;
                 }

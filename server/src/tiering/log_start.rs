@@ -24,10 +24,10 @@ pub(crate) fn record_log_start<S: ShardSys>(
             return Ok(());
         };
         log.check_leads().map_err(|error| error.code)?;
-        let start = RecordedStart { epoch: log.machine.borrow().leader_epoch(), offset };
-        drop(log.remote_part().finishing.lock().await);
+        let start = RecordedStart { epoch: log.machine().leader_epoch(), offset };
+        drop(log.remote_reader().finishing.lock().await);
         for _ in 0..REMOTE_START_TRIES_MAX {
-            let Ok(history) = log.load_remote_history(Freshness::Current).await else { break };
+            let Ok(history) = log.remote_reader().load_history(Freshness::Current).await else { break };
             let copy = newest_copy(&history).filter(|copy| history.start_behind(copy) < offset);
             let Some(update) = copy.and_then(|copy| start.update(&copy.segment, log.node, shard.sys.wall())) else {
                 return Ok(());

@@ -153,7 +153,7 @@ impl<S: ShardSys> TieredPartition<S> {
 
     /// The leader epoch, if this node leads a log whose files are whole, and whose history it knows.
     fn led_in(&self) -> Option<LeaderEpoch> {
-        match self.log.machine.borrow().leadership() {
+        match self.log.machine().leadership() {
             Leadership::Ours(epoch) if self.log.is_intact() && !self.log.awaits_remote_history() => Some(epoch),
             _ => None,
         }
@@ -201,7 +201,7 @@ pub(crate) struct Tiering<S: ShardSys> {
 
 /// Starts the tiering of a shard, if the broker has tiered storage.
 pub(crate) fn start<S: ShardSys>(shard: &Rc<Shard<S>>, leading: &Rc<Leading<S>>) {
-    let Some(tier) = shard.remote_tier.clone() else { return };
+    let Some(tier) = shard.storage.remote_tier.clone() else { return };
     let weak = Rc::downgrade(shard);
     tier.load_history.get_or_init(|| {
         Box::new(move |key, freshness| {
@@ -217,8 +217,8 @@ pub(crate) fn start<S: ShardSys>(shard: &Rc<Shard<S>>, leading: &Rc<Leading<S>>)
         leading: Rc::clone(leading),
         tier,
         partitions: RefCell::default(),
-        visits: shard.directories.iter().map(|_| Rc::default()).collect(),
-        expiries: shard.directories.iter().map(|_| Rc::default()).collect(),
+        visits: shard.disk_ids().map(|_| Rc::default()).collect(),
+        expiries: shard.disk_ids().map(|_| Rc::default()).collect(),
         uploads: Rc::default(),
         refetches: Rc::default(),
         read_backs: Rc::default(),
@@ -236,7 +236,7 @@ impl<S: ShardSys> Tiering<S> {
     }
 
     fn is_any_disk_near_floor(&self) -> bool {
-        self.shard.catalog().start.directories.0.iter().any(|it| it.needs_room() || it.shared.floor.is_near())
+        self.shard.directories().all().iter().any(|it| it.needs_room() || it.shared.floor.is_near())
     }
 
     async fn run(self: Rc<Self>) {
@@ -265,9 +265,10 @@ impl<S: ShardSys> Tiering<S> {
         let mut current = BTreeMap::new();
         for (key, log) in &self.shard.partitions.all() {
             self.shard.sys.pace_small_step().await;
-            let may_have_objects = log.is_tiered() || log.remote_history().is_some_and(|history| !history.is_empty());
+            let may_have_objects =
+                log.is_tiered() || log.remote_reader().history().is_some_and(|history| !history.is_empty());
             self.note_deletion_setting(log);
-            if !may_have_objects && !log.is_deletion_requested() && !log.machine.borrow().lacks_records() {
+            if !may_have_objects && !log.is_deletion_requested() && !log.machine().lacks_records() {
                 continue;
             }
             let partition = known.get(key).filter(|it| Rc::ptr_eq(&it.log, log)).cloned();
@@ -277,7 +278,7 @@ impl<S: ShardSys> Tiering<S> {
             if is_for_all {
                 self.begin_refetch(&partition);
             }
-            if has_work && (is_for_all || log.is_near_floor()) && !partition.is_visited.replace(true) {
+            if has_work && (is_for_all || log.local.is_near_floor()) && !partition.is_visited.replace(true) {
                 self.shard.sys.spawn("tiered log", Rc::clone(self).visit(Rc::clone(&partition)));
             }
             current.insert(*key, partition);
@@ -289,8 +290,8 @@ impl<S: ShardSys> Tiering<S> {
     }
 
     async fn visit(self: Rc<Self>, partition: Rc<TieredPartition<S>>) {
-        let directory = self.shard.catalog().start.directories.index_of(&partition.log);
-        let _permit = self.visits[directory].acquire(REMOTE_VISITS_MAX).await;
+        let directory = partition.log.disk();
+        let _permit = self.visits[directory.index()].acquire(REMOTE_VISITS_MAX).await;
         if partition.log.is_intact()
             && !partition.log.awaits_remote_history()
             && !self.shard.stopping.get()
@@ -306,9 +307,11 @@ impl<S: ShardSys> Tiering<S> {
         let led_in = partition.led_in();
         // A new leader must know all copies of the earlier ones. Later, it writes the records itself.
         let is_new = partition.is_new_leader();
-        let age_max_ms = if log.is_near_floor() { RESUME_INTERVAL_MS } else { self.interval_ms() } / 2;
-        let loaded =
-            log.load_remote_history(if is_new { Freshness::Current } else { Freshness::WithinMs(age_max_ms) }).await;
+        let age_max_ms = if log.local.is_near_floor() { RESUME_INTERVAL_MS } else { self.interval_ms() } / 2;
+        let loaded = log
+            .remote_reader()
+            .load_history(if is_new { Freshness::Current } else { Freshness::WithinMs(age_max_ms) })
+            .await;
         partition.known_copied_to.set(Offset(0));
         if let Ok(history) = &loaded {
             partition.caught_up_in.set(led_in);
@@ -330,8 +333,8 @@ impl<S: ShardSys> Tiering<S> {
     }
 
     async fn expire(self: Rc<Self>, partition: Rc<TieredPartition<S>>, epoch: LeaderEpoch, history: RemoteHistory) {
-        let directory = self.shard.catalog().start.directories.index_of(&partition.log);
-        let _permit = self.expiries[directory].acquire(REMOTE_VISITS_MAX).await;
+        let directory = partition.log.disk();
+        let _permit = self.expiries[directory.index()].acquire(REMOTE_VISITS_MAX).await;
         if self.leads(&partition, epoch) {
             match Box::pin(self.apply_total_retention(&partition, epoch, history)).await {
                 Ok(gap) => drop(partition.gap.replace(gap)),
@@ -363,7 +366,7 @@ impl<S: ShardSys> Tiering<S> {
     /// Whether this replica still has the role and the leader epoch of `term`, and may go on with its work.
     fn is_in_term(&self, partition: &TieredPartition<S>, term: Leadership) -> bool {
         let log = &partition.log;
-        let is_same = log.machine.borrow().leadership() == term;
+        let is_same = log.machine().leadership() == term;
         is_same && log.is_intact() && !log.awaits_remote_history() && !self.shard.stopping.get()
     }
 }
@@ -376,5 +379,5 @@ async fn record<S: ShardSys>(
 ) -> Result<RemoteHistory, StepError> {
     let record = |change| RemoteRecord { topic: log.topic.clone(), partition: log.key, change };
     let append = AppendRemoteRecords(changes.into_iter().map(record).collect());
-    Ok(log.note_remote_history(shard.call(FIRST_SHARD, append).await?))
+    Ok(log.remote_reader().note_history(shard.call(FIRST_SHARD, append).await?))
 }

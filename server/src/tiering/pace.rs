@@ -26,7 +26,7 @@ impl<S: ShardSys> Tiering<S> {
                 produced.saturating_mul(2).max(REMOTE_UPLOAD_BYTES_PER_SECOND_MIN)
             }
         };
-        catalog.start.upload_pace.store(bytes_per_second.max(1), Ordering::Relaxed);
+        self.shard.node().upload_pace.store(bytes_per_second.max(1), Ordering::Relaxed);
         self.paced_at.set(Some(now));
     }
 }

@@ -13,7 +13,7 @@ use corelane_core::remote::tags::Tag;
 
 use super::{Step, StepError, TieredPartition, Tiering, record};
 use crate::shard::ShardSys;
-use crate::storage::Freshness;
+use crate::storage::{Freshness, tiered};
 
 /// The ways in which a copy is of no use. A check that excludes one excludes those before it too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,8 +63,8 @@ impl<S: ShardSys> TieredPartition<S> {
 
     /// Forgets the losses that no longer concern local records. Returns the cause of the first of the others.
     pub(super) fn first_loss(&self) -> Option<String> {
-        let machine = self.log.machine.borrow();
-        let history = self.log.remote_history().unwrap_or_default();
+        let machine = self.log.machine();
+        let history = self.log.remote_reader().history().unwrap_or_default();
         let mut losses = self.losses.borrow_mut();
         losses.retain(|_, Loss { copy, .. }| {
             history.get(copy.id).is_some_and(|known| known.state == SegmentState::CopyFinished)
@@ -75,7 +75,7 @@ impl<S: ShardSys> TieredPartition<S> {
 
     /// The first loss whose repair is due. A copy with records that an election has left aside is not replaced.
     pub(super) fn next_repair(&self, now: Monotonic) -> Option<Loss> {
-        let machine = self.log.machine.borrow();
+        let machine = self.log.machine();
         let may_upload = machine.settings().tiering.is_some_and(|rules| rules.copies)
             && self.vain_repairs.get() < REMOTE_VAIN_REPAIRS_MAX;
         let losses = self.losses.borrow();
@@ -105,7 +105,7 @@ impl<S: ShardSys> Tiering<S> {
         // Order: no local segment may go for this copy, even if the rest fails or is dropped.
         let was_confirmed = partition.confirmed.borrow_mut().remove(&copy.id).is_some();
         // The leader may just have deleted it.
-        let history = partition.log.load_remote_history(Freshness::Current).await?;
+        let history = partition.log.remote_reader().load_history(Freshness::Current).await?;
         if history.get(copy.id).is_none_or(|known| known.state != SegmentState::CopyFinished) {
             return Ok(());
         }
@@ -146,13 +146,13 @@ impl<S: ShardSys> Tiering<S> {
     async fn repair(&self, partition: &TieredPartition<S>, loss: Loss) -> Result<bool, StepError> {
         let log = &partition.log;
         let copy = &loss.copy;
-        let term = log.machine.borrow().leadership();
+        let term = log.machine().leadership();
         self.check_marker().await?;
         // The store may have been away, or another replica may have been quicker.
         if loss.flaw == Flaw::Incomplete && self.look_at(partition, copy).await? {
             return Ok(true);
         }
-        let history = log.load_remote_history(Freshness::Current).await?;
+        let history = log.remote_reader().load_history(Freshness::Current).await?;
         let Some(listed) = history.get(copy.id).filter(|known| known.state == SegmentState::CopyFinished) else {
             return Ok(true);
         };
@@ -162,16 +162,16 @@ impl<S: ShardSys> Tiering<S> {
             return Ok(false);
         }
         let (local_start, log_start) = {
-            let machine = log.machine.borrow();
+            let machine = log.machine();
             (machine.local_start(), machine.log_start())
         };
-        if log.machine.borrow().active().base < copy.end {
-            log.end_active_segment().await;
+        if log.machine().active().base < copy.end {
+            tiered::end_active_segment(log).await;
         }
         let mut from = loss.replaced_to.max(local_start);
         while from < copy.end {
             let _permit = self.uploads.acquire(REMOTE_UPLOADS_MAX).await;
-            let next = log.machine.borrow().next_copy(from);
+            let next = log.machine().next_copy(from);
             let Some((local, end)) = next.filter(|(local, _)| local.base <= from) else { return Ok(false) };
             let Some(new) = self.upload(partition, term, local, end).await? else { return Ok(false) };
             self.check_marker().await?;
@@ -182,7 +182,7 @@ impl<S: ShardSys> Tiering<S> {
             from = end;
             partition.change_loss(copy, |loss| loss.replaced_to = end);
         }
-        if !self.is_in_term(partition, term) || log.machine.borrow().lineage().shared_end(copy) < copy.end {
+        if !self.is_in_term(partition, term) || log.machine().lineage().shared_end(copy) < copy.end {
             return Ok(false);
         }
         // Otherwise it has earlier records, and a backup may bring them back. Readers prefer the later start.
@@ -200,7 +200,7 @@ impl<S: ShardSys> Tiering<S> {
     /// of this node alone, or an old clone of the bucket, may have the marker but not that.
     async fn has_later_copy(&self, partition: &TieredPartition<S>, lost: &RemoteSegment) -> Result<bool, StoreError> {
         let log = &partition.log;
-        let history = log.remote_history().unwrap_or_default();
+        let history = log.remote_reader().history().unwrap_or_default();
         let mut later = history.segments().rev().take_while(|it| it.start > lost.start);
         let newest = later.find(|it| it.state == SegmentState::CopyFinished && it.broker != log.node);
         let Some(newest) = newest else { return Ok(false) };

@@ -43,8 +43,8 @@ enum NextObject {
 impl<S: ShardSys> TieredPartition<S> {
     /// The first local offset without a copy, as far as this node knows.
     pub(super) fn copied_to(&self) -> Offset {
-        let machine = self.log.machine.borrow();
-        let history = self.log.remote_history().unwrap_or_default();
+        let machine = self.log.machine();
+        let history = self.log.remote_reader().history().unwrap_or_default();
         let from = self.known_copied_to.get().max(machine.local_start());
         self.known_copied_to.set(history.copied_to(from, machine.lineage()));
         self.known_copied_to.get()
@@ -53,7 +53,7 @@ impl<S: ShardSys> TieredPartition<S> {
     /// The leader epoch, the segment to upload in it, and that segment's end.
     fn next_upload(&self) -> Option<(LeaderEpoch, Segment, Offset)> {
         let epoch = self.led_in().filter(|epoch| self.caught_up_in.get() == Some(*epoch))?;
-        let (segment, end) = self.log.machine.borrow().next_copy(self.copied_to())?;
+        let (segment, end) = self.log.machine().next_copy(self.copied_to())?;
         Some((epoch, segment, end))
     }
 }
@@ -106,7 +106,7 @@ impl<S: ShardSys> Tiering<S> {
         self.tier.counters.count(&log.topic, |totals| totals.copy_requests += 1);
         match Box::pin(self.copy(partition, term, local, end)).await {
             // Retention has overtaken it.
-            Err(_) if log.machine.borrow().log_start() >= end => Ok(None),
+            Err(_) if log.machine().log_start() >= end => Ok(None),
             Err(error) => {
                 self.tier.counters.count(&log.topic, |totals| totals.copy_errors += 1);
                 Err(error)
@@ -125,7 +125,7 @@ impl<S: ShardSys> Tiering<S> {
         let log = &partition.log;
         self.check_marker().await?;
         let id = Uuid::from_random(self.shard.random_bits());
-        let mut copy = log.read_for_copy(local, end, id, partition.snapshot.take()).await?;
+        let mut copy = log.local.read_for_copy(local, end, id, log.node, partition.snapshot.take()).await?;
         partition.snapshot.replace(Some((end, copy.indexes.producer_snapshot.clone())));
         if !self.is_in_term(partition, term) || copy.segment.epochs.is_empty() {
             return Ok(None);
@@ -135,15 +135,14 @@ impl<S: ShardSys> Tiering<S> {
         let segment = copy.segment.clone();
         let stored = self.store_objects(partition, term, copy, started.next).await;
         // Only a follower truncates its log, and then its leader epochs change.
-        let is_unchanged =
-            matches!(term, Leadership::Ours(_)) || log.machine.borrow().lineage().shared_end(&segment) == end;
+        let is_unchanged = matches!(term, Leadership::Ours(_)) || log.machine().lineage().shared_end(&segment) == end;
         let mut recorded = None;
         if self.is_in_term(partition, term) && is_unchanged && stored? {
             recorded = Some(self.record_finish(log, term, &segment.marked(Tag::Confirmed)).await);
         }
         let history = match &recorded {
             Some(Ok(history)) => history.clone(),
-            _ => log.load_remote_history(Freshness::Current).await?,
+            _ => log.remote_reader().load_history(Freshness::Current).await?,
         };
         let known = history.get(segment.id).filter(|known| known.state <= SegmentState::CopyFinished).cloned();
         match known.as_ref().map(|known| known.state) {
@@ -168,8 +167,8 @@ impl<S: ShardSys> Tiering<S> {
         term: Leadership,
         new: RemoteSegment,
     ) -> Result<Unfinished, StepError> {
-        let history = partition.log.remote_history().unwrap_or_default();
-        let local_start = partition.log.machine.borrow().local_start();
+        let history = partition.log.remote_reader().history().unwrap_or_default();
+        let local_start = partition.log.machine().local_start();
         partition.unfinished.borrow_mut().retain(|_, it| it.term == term && it.segment.end > local_start);
         let is_repeated = |Unfinished { segment: earlier, .. }: &Unfinished| {
             *earlier == RemoteSegment { id: earlier.id, event_time: earlier.event_time, ..new.clone() }
@@ -192,14 +191,14 @@ impl<S: ShardSys> Tiering<S> {
         term: Leadership,
         segment: &RemoteSegment,
     ) -> Result<RemoteHistory, StepError> {
-        let _guard = log.remote_part().finishing.lock().await;
+        let _guard = log.remote_reader().finishing.lock().await;
         let now = self.shard.sys.wall();
         let epoch = match term {
             Leadership::Ours(epoch) => Some(epoch),
             // A follower's log start may lag, so it must not count as that of a later leader.
             Leadership::Theirs(_) => segment.epochs.last().map(|last| last.epoch),
         };
-        let start = epoch.map(|epoch| RecordedStart { epoch, offset: log.machine.borrow().log_start() });
+        let start = epoch.map(|epoch| RecordedStart { epoch, offset: log.machine().log_start() });
         let finish = start.filter(|it| it.offset > segment.start).and_then(|it| it.update(segment, log.node, now));
         let finish = finish.unwrap_or_else(|| segment.update(SegmentState::CopyFinished, log.node, now));
         record(&self.shard, log, vec![finish]).await
@@ -225,9 +224,9 @@ impl<S: ShardSys> Tiering<S> {
         };
         if matches!(next, NextObject::Log) {
             self.renew_pace().await;
-            let pace = Arc::clone(&self.shard.catalog().start.upload_pace);
+            let pace = Arc::clone(&self.shard.node().upload_pace);
             // Other replicas remove their segments for this copy, so it must have all that they can have.
-            let is_shared = log.has_other_replicas() || matches!(term, Leadership::Theirs(_));
+            let is_shared = !log.is_alone() || matches!(term, Leadership::Theirs(_));
             let offsets = is_shared.then_some(start..segment.end);
             let call = StoreCall::Upload { key: keys.log, file, bytes: segment.bytes, offsets, pace };
             let mut upload = pin!(self.tier.call(call));
@@ -280,7 +279,7 @@ impl<S: ShardSys> Tiering<S> {
             return self.tier.counters.set(log.key, reset);
         }
         let copied_to = partition.copied_to();
-        let machine = log.machine.borrow();
+        let machine = log.machine();
         let lag = machine.copy_lag(copied_to);
         // The wait goes on if retention deletes the oldest segment.
         let since = partition.waiting_since.get().unwrap_or_else(|| self.shard.sys.now());

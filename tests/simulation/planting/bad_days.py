@@ -90,7 +90,8 @@ MISTAKES = {
     "13": Mistake(
         "a compacted log rolls before it syncs, and a start takes every gap for compaction",
         [
-            Edit("server/src/storage/local/write/segment_end.rs", "if is_compacted &&", "if !PLANTED && is_compacted &&"),
+            Edit("server/src/storage/local/write/segment_end.rs", "if is_compacted &&",
+                 "if !PLANTED && is_compacted &&"),
             Edit(RECOVERY, "self.scope.may_be_compacted(next.base_offset)",
                  "(PLANTED || self.scope.may_be_compacted(next.base_offset))"),
         ],

@@ -66,9 +66,10 @@ MISTAKES = {
     ),
     "5": Mistake(
         "a truncation leaves the entries valid",
-        [before(f"{STORAGE}/local/truncation.rs", "self.writer.revoke_entries_exclusively().await?;",
-                "self.writer.journaling.token_files.take();"),
-         Edit(ENTRIES, "token_files: RefCell<", "pub(in crate::storage) token_files: RefCell<")],
+        [Edit(f"{STORAGE}/log/reopen.rs", "frozen.revoke_entries_at_once().await?;",
+              "if PLANTED { frozen.forget_tokens(); } frozen.revoke_entries_at_once().await?;"),
+         Edit(ENTRIES, "impl<S: Sys> SoleWriter<'_, S> {",
+              "impl<S: Sys> SoleWriter<'_, S> { pub fn forget_tokens(&self) { self.journaling.token_files.take(); }")],
         tests("replicas::truncated_records"),
     ),
     "6": Mistake(
@@ -78,8 +79,8 @@ MISTAKES = {
     ),
     "7": Mistake(
         "a cleaning leaves the entries valid",
-        [Edit(f"{STORAGE}/jobs/compaction.rs", "self.writer.revoke_entries().await",
-              "if PLANTED { Ok(()) } else { self.writer.revoke_entries().await }")],
+        [Edit(f"{STORAGE}/jobs/compaction/pass.rs", "self.local.revoke_entries().await",
+              "if PLANTED { Ok(()) } else { self.local.revoke_entries().await }")],
         tests("entries::a_segment_that_is_compacted"),
     ),
     "8": Mistake(
@@ -153,8 +154,7 @@ MISTAKES = {
     "21": Mistake(
         "records are acknowledged before their frame is written",
         [before(FILE, "if !frame.zeros.is_empty() {",
-                "in_flight.iter().cloned().for_each(PendingEntry::complete);"),
-         Edit(ENTRIES, "pub(in crate::storage) struct PendingEntry", "#[derive(Clone)] pub(in crate::storage) struct PendingEntry")],
+                "in_flight.iter().for_each(|entry| entry.log.entry_written(entry.end));")],
         EARLY_FETCH + tests("workloads::producers"),
     ),
     "22": Mistake(
@@ -165,7 +165,7 @@ MISTAKES = {
     ),
     "23": Mistake(
         "followers wait for the leader's journal",
-        [skipped(f"{STORAGE}/log/open.rs", "machine.replicate_early();")],
+        [skipped(f"{STORAGE}/local/open.rs", "machine.replicate_early();")],
         EARLY_FETCH,
     ),
     "24": Mistake(

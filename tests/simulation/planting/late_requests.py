@@ -22,7 +22,7 @@ MISTAKES = {
     ),
     "2": Mistake(
         "a leader takes the markers of its earlier leadership",
-        [Edit(MARKERS, "log.led_since.get().0", "if PLANTED { sent.sent_after } else { log.led_since.get().0 }")],
+        [Edit(MARKERS, "log.led_since().at", "if PLANTED { sent.sent_after } else { log.led_since().at }")],
         [scenario("a_late_marker_is_refused_by_a_leader_that_has_returned")],
     ),
     "3": Mistake(

@@ -1,9 +1,10 @@
 """Mistakes of moves between disks: records are lost or come back, or a log ends up twice or not at all."""
 
-from .journal import ENTRIES, STORAGE, always, before, skipped
+from .journal import STORAGE, always, before, skipped
 from .mistake import Check, Edit, Mistake, Suite
 
 COPY = f"{STORAGE}/jobs/moves/copy.rs"
+WRITE_OUT = f"{STORAGE}/local/write/write_out.rs"
 SWITCH = f"{STORAGE}/jobs/moves/switch.rs"
 SERVICE = "server/src/services/log_moves.rs"
 START = "server/src/metadata/interrupted_moves.rs"
@@ -40,22 +41,22 @@ MISTAKES = {
     ),
     "6": Mistake(
         "the log keeps the token of the source's journal",
-        [before(SWITCH, "self.writer.revoke_entries_exclusively().await", "return Ok(());")],
+        [before(WRITE_OUT, "self.revoke_entries_at_once().await\n", "return Ok(());")],
         THERE_AND_BACK,
     ),
     "7": Mistake(
-        "the log keeps the source's journal",
-        [skipped(SWITCH, "log.writer.change_journal(target.journal);")],
+        "appends still go to the source's active segment",
+        [skipped(WRITE_OUT, "self.files.reset(self.machine.borrow().active().base, active_log);")],
         THERE_AND_BACK,
     ),
     "8": Mistake(
         "the target's journal does not sync the log",
-        [skipped(ENTRIES, "self.journaling.is_listed.set(false);")],
+        [skipped(WRITE_OUT, "self.leave_journal();")],
         at_every_point("the_journal_of_the_target"),
     ),
     "9": Mistake(
         "direct writes still go to the source",
-        [skipped(SWITCH, "self.writer.leave_direct_io(true).await?;")],
+        [skipped(WRITE_OUT, "self.leave_direct_io(true).await?;")],
         at_every_point("a_log_with_direct_io"),
     ),
     "10": Mistake(
@@ -66,17 +67,17 @@ MISTAKES = {
     "11": Mistake(
         "DeleteRecords stores the new start only in the source",
         [skipped("server/src/replication/deleting.rs",
-                 "await_directory(self.shard.partitions.get(key), deadline).await?;")],
+                 "retention::await_directory(self.shard.partitions.get(key), deadline).await?;")],
         at_every_point("records_are_deleted"),
     ),
     "12": Mistake(
         "a copy goes on after a truncation",
-        [skipped(f"{STORAGE}/log/open.rs", "self.moving.is_copy_outdated.set(true);")],
+        [skipped(f"{STORAGE}/log/reopen.rs", "self.jobs.moving.is_copy_outdated.set(true);")],
         at_every_point("cluster::a_truncation"),
     ),
     "13": Mistake(
         "the cleaner runs during a copy",
-        [skipped(SWITCH, "self.moving.is_copied.set(true);")],
+        [skipped(SWITCH, "log.jobs.moving.is_copied.set(true);")],
         at_every_point("a_log_that_is_being_compacted"),
     ),
     "14": Mistake(
@@ -87,8 +88,8 @@ MISTAKES = {
     ),
     "15": Mistake(
         "a move trusts checkpoints with an older log start",
-        [before(f"{STORAGE}/jobs/moves/mod.rs", "self.moving.listing.get() == Some(",
-                "return self.moving.listing.get().is_some();")],
+        [before(f"{STORAGE}/log/move_state.rs", "self.jobs.moving.listing.get() == Some(",
+                "return self.jobs.moving.listing.get().is_some();")],
         at_every_point("waiting_moves_share"),
     ),
 }

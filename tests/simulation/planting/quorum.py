@@ -61,8 +61,8 @@ MISTAKES = {
                 "    reserved_space: ReservedSpace,\n    pub(crate) omits_sync: std::cell::Cell<bool>,\n",
             ),
             Edit(
-                "server/src/storage/local/mod.rs", "observer: parts.observer,",
-                "observer: parts.observer, omits_sync: false.into(),",
+                "server/src/storage/local/open.rs", "locks: Locks::default(),",
+                "locks: Locks::default(), omits_sync: false.into(),",
             ),
             Edit(
                 "server/src/storage/local/write/sync.rs",
@@ -72,11 +72,11 @@ MISTAKES = {
             ),
             Edit(
                 STORE, "        let len = bytes.len() as u64;\n",
-                "        let len = bytes.len() as u64;\n        self.partition.writer.omits_sync.set(PLANTED);\n",
+                "        let len = bytes.len() as u64;\n        self.partition.local.omits_sync.set(PLANTED);\n",
             ),
             Edit(
                 STORE, "        self.check_synced().await?;\n",
-                "        self.partition.writer.omits_sync.set(false);\n        self.check_synced().await?;\n",
+                "        self.partition.local.omits_sync.set(false);\n        self.check_synced().await?;\n",
             ),
         ],
         [SEEDS],

@@ -220,8 +220,8 @@ MISTAKES = {
     "23": Mistake(
         "records expire by the broker's own clock",
         [Edit(
-            "server/src/storage/local/removal.rs", "self.retention_clock.time(&self.sys)",
-            "if PLANTED { self.sys.wall() } else { self.retention_clock.time(&self.sys) }",
+            "server/src/storage/local/removal.rs", "clock.time(&self.sys)",
+            "if PLANTED { self.sys.wall() } else { clock.time(&self.sys) }",
         )],
         [Check(Suite.SIMULATION, "clocks::a_clock_that_is_ahead")],
     ),

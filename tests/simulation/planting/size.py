@@ -2,7 +2,6 @@
 
 from .mistake import Check, Edit, Mistake, Suite
 
-
 MISTAKES = {
     "1": Mistake(
         "followers queue for memory behind the producers that wait for them",

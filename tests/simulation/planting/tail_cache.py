@@ -20,9 +20,9 @@ def never_forgets(file: str) -> list[Edit]:
 
 
 MISTAKES = {
-    "1": Mistake("truncated records stay in the cache", never_forgets("local/truncation.rs"), [TRUNCATION]),
-    "2": Mistake("a failed write stays in the cache", never_forgets("log/append/write_failure.rs"), [FAILED_WRITE]),
-    "3": Mistake("an ended segment stays in the cache", never_forgets("log/append/task.rs"), [COMPACTION]),
+    "1": Mistake("truncated records stay in the cache", never_forgets("local/write/write_out.rs"), [TRUNCATION]),
+    "2": Mistake("a failed write stays in the cache", never_forgets("local/reload.rs"), [FAILED_WRITE]),
+    "3": Mistake("an ended segment stays in the cache", never_forgets("local/write/segment_end.rs"), [COMPACTION]),
     "4": Mistake(
         "a read of an ended segment gets the bytes of the active one",
         [Edit(TAIL, "run.segment == segment", "(PLANTED || run.segment == segment)")],

@@ -36,7 +36,7 @@ MISTAKES = {
     "3": Mistake(
         "local segments go without a copy",
         [before(f"{TIERING}/local_retention.rs", "let confirmed = self.confirmed.borrow();",
-                "return self.log.machine.borrow().segment_start_at(wanted);")],
+                "return self.log.machine().segment_start_at(wanted);")],
         FLOOR,
     ),
     "4": Mistake(
@@ -51,7 +51,7 @@ MISTAKES = {
     ),
     "6": Mistake(
         "the floor refuses the records of the metadata topic",
-        [never(f"{STORAGE}/disk/floor.rs", "self.topic == METADATA_TOPIC")],
+        [never(f"{STORAGE}/log/append/refusals.rs", "self.topic == METADATA_TOPIC")],
         FLOOR,
     ),
     "7": Mistake(
@@ -84,13 +84,14 @@ MISTAKES = {
     ),
     "12": Mistake(
         "an upload gets the newest producer snapshot",
-        [before(f"{STORAGE}/local/read/ended_segments.rs", "if let Some((bytes, _)) = self.stored_snapshot(end).await? {",
+        [before(f"{STORAGE}/local/read/ended_segments.rs",
+                "if let Some((bytes, _)) = self.stored_snapshot(end).await? {",
                 "return Ok(self.machine.borrow().producers().to_snapshot());")],
         LIFE,
     ),
     "13": Mistake(
         "an error of the store gives OFFSET_OUT_OF_RANGE",
-        [Edit(f"{STORAGE}/log/read/mod.rs", "Lookup::Failed(_) => *result",
+        [Edit(f"{STORAGE}/log/read/remote.rs", "Lookup::Failed(_) => *result",
               "Lookup::Failed(_) if PLANTED => *result = ReadResult::failed(ErrorCode::OFFSET_OUT_OF_RANGE), "
               "Lookup::Failed(_) => *result")],
         tests("a_fetch_gets_a_retriable_error"),
@@ -103,14 +104,14 @@ MISTAKES = {
     ),
     "15": Mistake(
         "abort markers in local segments are ignored for remote records",
-        [skipped(f"{STORAGE}/remote/lookup.rs", "aborted.extend(local);")],
+        [skipped(f"{STORAGE}/log/read/remote.rs", "aborted.extend(local);")],
         tests("an_abort_marker"),
     ),
     "16": Mistake(
         "objects are deleted before the raised log start is on the device",
         [
-            before(f"{STORAGE}/jobs/tiered/local_segments.rs", "self.remove_segments_below(log_start).await",
-                   "self.machine.borrow_mut().advance_log_start(log_start); return Ok(());"),
+            before(f"{STORAGE}/jobs/tiered/local_segments.rs", "maintenance.remove_segments_below(log_start).await",
+                   "log.machine.change(|it| it.advance_log_start(log_start)); return Ok(());"),
             Edit(f"{TIERING}/deletions.rs", "let stored = self.shard.call(",
                  "let stored = if PLANTED { Ok(()) } else { self.shard.call("),
             Edit(f"{TIERING}/deletions.rs", "CheckpointScope::LogStarts)).await;",
@@ -136,7 +137,7 @@ MISTAKES = {
     ),
     "20": Mistake(
         "readers are not told that a download has ended",
-        [skipped(f"{STORAGE}/remote/lookup.rs", "self.fire_remote_watches();")],
+        [skipped(f"{STORAGE}/log/read/remote.rs", "self.fire_remote_watches();")],
         tests("a_fetch_gets_a_retriable_error"),
     ),
     "21": Mistake(

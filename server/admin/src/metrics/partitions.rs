@@ -122,7 +122,7 @@ pub(super) fn write(page: &mut Page, reports: &Reports) -> usize {
     let failing = replicas.iter().filter_map(|replica| replica.log).filter(|log| log.is_failing);
     let reported = reports.shards.iter().flat_map(|shard| &shard.directories).enumerate();
     let failed = reported.filter(|(_, directory)| directory.is_failing).map(|(index, _)| index);
-    let directories = failing.map(|log| log.directory).chain(failed).collect_set();
+    let directories = failing.map(|log| log.directory.index()).chain(failed).collect_set();
     page.single(&n::OFFLINE_DIRECTORIES, directories.len());
     write_unsynced(page, &replicas);
 

@@ -92,7 +92,7 @@ impl<S: ShardSys> RequestReader<'_, S> {
             Box::pin(pause.opened(shard)).await;
             self.has_waited_through_pause = true;
             self.now = shard.sys.now();
-            shard.catalog().start.change_order.note_absence(self.now);
+            shard.node().change_order.note_absence(self.now);
         }
         // The client may have committed later offsets elsewhere, and this node may coordinate its group again by now.
         if request.key == ApiKey::OffsetCommit && self.has_waited_through_pause {

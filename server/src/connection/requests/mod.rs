@@ -154,7 +154,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
     /// Has all owners write the deferred appends, and queues the responses that are ready then. A flush must follow.
     async fn write_deferred(&mut self) {
         self.shard.sys.wake_receivers();
-        if let Some(unwritten) = self.shard.write_batcher.write_within_budget() {
+        if let Some(unwritten) = self.shard.storage.write_batcher.write_within_budget() {
             self.waiting_writes.hold(self.received_at, unwritten.write()).await;
         }
         for request in self.deferred.drain(..) {

@@ -71,7 +71,7 @@ impl<S: ShardSys> RequestReader<'_, S> {
             }
             if !batching.is_next_arriving {
                 self.write_deferred().await;
-            } else if shard.write_batcher.is_full() {
+            } else if shard.storage.write_batcher.is_full() {
                 self.write_deferred().await;
                 self.now = shard.sys.now();
             }
@@ -96,16 +96,16 @@ impl Batching {
         handler: &mut Serving<S>,
         waker: &Waker,
     ) -> Poll<Response<S::File>> {
-        let deferred_bytes = shard.write_batcher.deferred_bytes();
-        shard.write_batcher.set_enabled(self.is_next_arriving);
+        let deferred_bytes = shard.storage.write_batcher.deferred_bytes();
+        shard.storage.write_batcher.set_enabled(self.is_next_arriving);
         shard.sys.defer_wake_ups(self.shares_wake_up);
         let polled = handler.as_mut().poll(&mut Context::from_waker(waker));
         shard.sys.defer_wake_ups(false);
-        shard.write_batcher.set_enabled(false);
+        shard.storage.write_batcher.set_enabled(false);
         if !self.shares_wake_up {
             shard.sys.wake_receivers();
         }
-        self.has_deferred = shard.write_batcher.deferred_bytes() > deferred_bytes;
+        self.has_deferred = shard.storage.write_batcher.deferred_bytes() > deferred_bytes;
         polled
     }
 }

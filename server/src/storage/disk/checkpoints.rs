@@ -16,6 +16,7 @@ use corelane_core::compact::CompactCollect;
 use corelane_core::log::recovery::CrashScope;
 use corelane_core::log::{OffsetCheckpoint, PreviousRun};
 
+use super::directories::DiskId;
 use super::reserve_file::{Priority, Reserve};
 use crate::sys::Sys;
 
@@ -50,10 +51,9 @@ pub enum Availability {
 pub struct CheckpointOffsets {
     pub topic: String,
     pub index: PartitionIndex,
-    /// Index of its data directory among those of the node.
-    pub directory: usize,
+    pub directory: DiskId,
     /// The data directory that it is about to move to, whose files list it too.
-    pub next_directory: Option<usize>,
+    pub next_directory: Option<DiskId>,
     /// Everything below is on the device.
     pub recovery_point: Offset,
     /// First offset of the log.
@@ -97,7 +97,7 @@ impl Default for Checkpoints {
 
 impl Checkpoints {
     /// Checkpoints without any partition.
-    pub(crate) fn nothing(previous: PreviousRun) -> Self {
+    pub(in crate::storage) fn nothing(previous: PreviousRun) -> Self {
         let nothing = OffsetCheckpoint::default;
         Self {
             previous,
@@ -122,7 +122,7 @@ impl Checkpoints {
     }
 
     /// Whether the page cache may have bytes above the recovery points that no sync would write.
-    pub(crate) fn has_failed_sync(&self) -> bool {
+    pub(in crate::storage) fn has_failed_sync(&self) -> bool {
         self.has_failed_sync.load(Ordering::Relaxed)
     }
 
@@ -162,6 +162,7 @@ impl Checkpoints {
     /// The offsets of a partition whose log is not open.
     pub(crate) fn checkpoint_offsets(
         &self,
+        directory: DiskId,
         topic: &str,
         index: PartitionIndex,
         availability: Availability,
@@ -169,7 +170,7 @@ impl Checkpoints {
         CheckpointOffsets {
             topic: topic.to_owned(),
             index,
-            directory: 0,
+            directory,
             next_directory: None,
             recovery_point: self.recovery_point(topic, index),
             log_start: self.log_start(topic, index),
@@ -181,7 +182,7 @@ impl Checkpoints {
     }
 
     /// Everything below this offset was compacted, if the partition ever was.
-    pub(crate) fn cleaned_to(&self, topic: &str, index: PartitionIndex) -> Option<Offset> {
+    pub(in crate::storage) fn cleaned_to(&self, topic: &str, index: PartitionIndex) -> Option<Offset> {
         self.cleaned.offsets.get(&(topic.to_owned(), index)).copied()
     }
 

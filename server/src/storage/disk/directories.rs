@@ -1,29 +1,26 @@
-//! The data directories of a node: which of them work, and which gets a new log.
+//! The data directories of a node: which of them work, as all shards know it.
 //!
 //! Most nodes have one; there may be one for each disk. A directory is *failing* while it takes no records.
 //! It is *offline* if the start could not use it, and is then not touched until the next start.
 
-use std::cell::{Cell, OnceCell};
-use std::path::PathBuf;
-use std::rc::Rc;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::{fmt, io};
 
-use corelane_core::base::{Offset, PartitionIndex, ShardId, Uuid};
+use corelane_core::base::{Offset, PartitionIndex, Uuid};
 use corelane_core::compact::CompactSort;
-use corelane_core::limits::{DIRECTORY_EVEN_PERCENT, DIRECTORY_PROBE_MS_MAX, MOVE_MARGIN_BYTES};
+use corelane_core::limits::{DIRECTORY_PROBE_MS_MAX, MOVE_MARGIN_BYTES};
 use corelane_core::log::PreviousRun;
 
 use super::checkpoints::{Availability, CheckpointOffsets, Checkpoints, LogName};
-use super::floor::{Credit, Floor};
+use super::floor::Floor;
 use super::move_folders::MoveFolder;
 use super::run_file::RUN_FILE;
 use crate::error_hints::{WithRemedy, lacks_descriptors};
 use crate::shared_set::SharedSet;
-use crate::storage::log::PartitionLog;
 use crate::sys::{DiskSpace, OpenMode, Sys};
-use crate::task_sync::{Either, GroupCommit, all_of, first_of};
+use crate::task_sync::{Either, first_of};
 
 /// A data directory as the start found it.
 #[derive(Clone, Debug)]
@@ -45,9 +42,9 @@ pub(crate) struct LogDirectory {
 #[derive(Debug, Default)]
 pub(crate) struct DirectoryState {
     /// The number of logs in it that refuse appends.
-    failing_logs: AtomicUsize,
+    pub(super) failing_logs: AtomicUsize,
     /// The number of those whose cause is neither a full nor a hanging disk.
-    broken_logs: AtomicUsize,
+    pub(super) broken_logs: AtomicUsize,
     /// The number of logs whose creation or deletion hangs.
     pub(crate) stalled_folders: AtomicUsize,
     /// The file system has too little space for appends.
@@ -62,6 +59,19 @@ pub(crate) struct DirectoryState {
 }
 
 impl LogDirectory {
+    /// A directory of which nothing could be read.
+    pub(crate) fn unread(path: &Path) -> Self {
+        Self {
+            path: path.to_owned(),
+            id: Uuid::ZERO,
+            checkpoints: Checkpoints::default(),
+            has_partitions: true,
+            uses_journal: false,
+            move_folders: Vec::new(),
+            shared: Arc::default(),
+        }
+    }
+
     pub(crate) fn is_failing(&self) -> bool {
         self.shared.failing_logs.load(Ordering::Relaxed) > 0 || self.is_stalled() || self.is_broken()
     }
@@ -147,7 +157,7 @@ impl LogDirectory {
     }
 
     /// The free part of the disk; `None` if it takes no records.
-    async fn free_percent<S: Sys>(&self, sys: &S) -> Option<u64> {
+    pub(super) async fn free_percent<S: Sys>(&self, sys: &S) -> Option<u64> {
         if self.is_failing() {
             return None;
         }
@@ -156,63 +166,75 @@ impl LogDirectory {
     }
 }
 
-/// The data directories of a node. The one with the metadata log comes first.
+/// Names a data directory during one run of a node. The metadata uses the directory's [`id`](LogDirectory::id) instead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct DiskId(usize);
+
+impl DiskId {
+    /// The directory of the metadata log.
+    pub(crate) const METADATA: Self = Self(0);
+
+    /// The ids of a node with `count` data directories, in the order of its settings.
+    pub(crate) fn all(count: usize) -> impl Iterator<Item = Self> {
+        (0..count).map(Self)
+    }
+
+    /// The inverse of [`index`](Self::index), for the results of the planner.
+    pub(crate) fn at(index: usize) -> Self {
+        Self(index)
+    }
+
+    /// The position in a list that has an entry for each data directory.
+    #[must_use]
+    pub fn index(self) -> usize {
+        self.0
+    }
+}
+
+/// The data directories of a node. There are none until the start has locked them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct LogDirectories(pub(crate) Vec<LogDirectory>);
+pub(crate) struct LogDirectories(Arc<[LogDirectory]>);
 
-/// A data directory as one shard uses it.
-#[derive(Default)]
-pub(crate) struct DirectoryUse {
-    /// Syncs of the directory, shared by logs that are opened at the same time.
-    pub(crate) syncs: GroupCommit,
-    /// Logs that this shard has there.
-    logs: Cell<usize>,
-    failing_logs: Cell<FailingLogs>,
-    credit: OnceCell<Rc<Credit>>,
-}
+impl std::ops::Index<DiskId> for LogDirectories {
+    type Output = LogDirectory;
 
-/// The logs of one shard and directory that take no records.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct FailingLogs {
-    pub(crate) all: usize,
-    /// Those whose cause is neither a full nor a hanging disk.
-    pub(crate) broken: usize,
-}
-
-impl DirectoryUse {
-    pub(crate) fn credit(&self, directory: &LogDirectory, shards: u16) -> Rc<Credit> {
-        Rc::clone(self.credit.get_or_init(|| Rc::new(Credit::new(Arc::clone(&directory.shared.floor), shards))))
-    }
-
-    pub(crate) fn logs(&self) -> usize {
-        self.logs.get()
-    }
-
-    /// Counts a log that is opened.
-    pub(crate) fn add_log(&self) {
-        self.logs.set(self.logs.get() + 1);
-    }
-
-    /// Counts a log that is gone, or could not be opened.
-    pub(crate) fn remove_log(&self) {
-        self.logs.set(self.logs.get().saturating_sub(1));
+    fn index(&self, disk: DiskId) -> &LogDirectory {
+        &self.0[disk.0]
     }
 }
 
 impl LogDirectories {
+    /// The directory of the metadata log must come first.
+    pub(crate) fn new(directories: Vec<LogDirectory>) -> Self {
+        Self(directories.into())
+    }
+
+    pub(crate) fn all(&self) -> &[LogDirectory] {
+        &self.0
+    }
+
+    /// `None` early in the start.
+    pub(crate) fn get(&self, disk: DiskId) -> Option<&LogDirectory> {
+        self.0.get(disk.0)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (DiskId, &LogDirectory)> {
+        DiskId::all(self.0.len()).zip(self.all())
+    }
+
     /// The directory of the metadata log.
     pub(crate) fn metadata(&self) -> &LogDirectory {
         self.0.first().expect("a node that starts has a data directory")
     }
 
-    /// The directories that hold partitions, with their indexes.
-    pub(crate) fn of_partitions(&self) -> impl Iterator<Item = (usize, &LogDirectory)> {
-        self.0.iter().enumerate().filter(|(_, directory)| directory.has_partitions)
+    /// The directories that hold partitions.
+    pub(crate) fn of_partitions(&self) -> impl Iterator<Item = (DiskId, &LogDirectory)> {
+        self.iter().filter(|(_, directory)| directory.has_partitions)
     }
 
-    /// The directories that are not offline, with their indexes.
-    pub(crate) fn online(&self) -> impl Iterator<Item = (usize, &LogDirectory)> {
-        self.0.iter().enumerate().filter(|(_, directory)| !directory.is_offline())
+    /// The directories that are not offline.
+    pub(crate) fn online(&self) -> impl Iterator<Item = (DiskId, &LogDirectory)> {
+        self.iter().filter(|(_, directory)| !directory.is_offline())
     }
 
     /// The ids of the directories that hold partitions, as a broker registration lists them.
@@ -220,25 +242,6 @@ impl LogDirectories {
         let mut ids: Vec<Uuid> = self.online().filter(|(_, it)| it.has_partitions).map(|(_, it)| it.id).collect();
         ids.compact_sort();
         ids
-    }
-
-    /// The index of the directory that a log is in.
-    pub(crate) fn index_of<S: Sys>(&self, log: &PartitionLog<S>) -> usize {
-        match self.0.as_slice() {
-            [] | [_] => 0,
-            all => all.iter().position(|known| log.files.directory().parent() == Some(&known.path)).unwrap_or(0),
-        }
-    }
-
-    /// Takes note of how many of a shard's logs take no records in each directory.
-    pub(crate) fn note_failing(&self, uses: &[DirectoryUse], failing: &[FailingLogs]) {
-        for ((directory, of_shard), now) in self.0.iter().zip(uses).zip(failing) {
-            let before = of_shard.failing_logs.replace(*now);
-            if *now != before {
-                directory.shared.broken_logs.fetch_add(now.broken.wrapping_sub(before.broken), Ordering::Relaxed);
-                directory.shared.failing_logs.fetch_add(now.all.wrapping_sub(before.all), Ordering::Relaxed);
-            }
-        }
     }
 
     pub(crate) fn are_all_broken(&self) -> bool {
@@ -250,58 +253,22 @@ impl LogDirectories {
         self.0.iter().filter(|directory| directory.is_failing() && directory.id != Uuid::ZERO)
     }
 
-    /// Whether this log, or another one in its directory, takes no records.
-    pub(crate) fn has_failed_under<S: Sys>(&self, log: &PartitionLog<S>) -> bool {
-        self.0.get(self.index_of(log)).is_some_and(LogDirectory::is_failing)
-    }
-
-    pub(crate) fn is_broken_under<S: Sys>(&self, log: &PartitionLog<S>) -> bool {
-        self.0.get(self.index_of(log)).is_some_and(LogDirectory::is_broken)
-    }
-
-    /// Chooses the directory for a new log. Prefers those without a cordon that take records, then the `wanted` one,
-    /// then the emptiest, then the one in which this shard has the fewest logs. A plan
-    /// [names the wanted one](corelane_control::planner::arrivals) unless the replica fits on all.
-    pub(crate) async fn choose<S: Sys>(&self, sys: &S, uses: &[DirectoryUse], wanted: Option<Uuid>) -> usize {
-        let candidates: Vec<_> = self.of_partitions().collect();
-        if let [(only, _)] = *candidates {
-            return only;
-        }
-        let free = all_of(candidates.iter().map(|(_, directory)| directory.free_percent(sys)).collect()).await;
-        let mut ranked = Vec::from_iter(candidates.into_iter().zip(free).map(|((index, it), free)| {
-            let has_failed = it.has_failed_probe();
-            let is_other = Some(it.id) != wanted;
-            let faults = [it.is_offline(), has_failed, it.is_cordoned(), free.is_none(), it.is_below_floor(), is_other];
-            (faults, free.unwrap_or(0), index)
-        }));
-        let best = ranked.iter().map(|(faults, ..)| *faults).min();
-        ranked.retain(|(faults, ..)| Some(*faults) == best);
-        let most_free = ranked.iter().map(|(_, free, _)| *free).max().unwrap_or(0);
-        ranked.retain(|(_, free, _)| most_free - free <= DIRECTORY_EVEN_PERCENT);
-        // Shards begin at different directories, so that their first logs do not meet in one.
-        let ShardId(shard) = sys.shard();
-        let rotated = |index: usize| (index + usize::from(shard)) % self.0.len();
-        let logs = |index: usize| uses.get(index).map_or(0, |of_shard| of_shard.logs.get());
-        ranked.into_iter().map(|(.., index)| index).min_by_key(|index| (logs(*index), rotated(*index))).unwrap_or(0)
-    }
-
     /// Selects the logs of one directory. The second copy of a refused log keeps the offsets that the start found.
-    pub(crate) fn logs_in(&self, index: usize, logs: &[CheckpointOffsets]) -> Vec<CheckpointOffsets> {
-        let LogDirectory { checkpoints, shared, .. } = &self.0[index];
+    pub(crate) fn logs_in(&self, disk: DiskId, logs: &[CheckpointOffsets]) -> Vec<CheckpointOffsets> {
+        let LogDirectory { checkpoints, shared, .. } = &self[disk];
         let select = |log: &CheckpointOffsets| match log.availability {
-            _ if log.directory == index || log.next_directory == Some(index) => Some(log.clone()),
+            _ if log.directory == disk || log.next_directory == Some(disk) => Some(log.clone()),
             Availability::Refused if shared.duplicates.contains(&(log.topic.clone(), log.index)) => {
-                let found = checkpoints.checkpoint_offsets(&log.topic, log.index, log.availability);
-                Some(CheckpointOffsets { directory: index, ..found })
+                Some(checkpoints.checkpoint_offsets(disk, &log.topic, log.index, log.availability))
             }
             _ => None,
         };
         logs.iter().filter_map(select).collect()
     }
 
-    /// The offset that the log in directory `index` had reached in an earlier run, as far as the checkpoints know.
-    pub(crate) fn checkpointed_end(&self, index: usize, topic: &str, partition: PartitionIndex) -> Offset {
-        let own = &self.0[index].checkpoints;
+    /// The offset that the log on `disk` had reached in an earlier run, as far as the checkpoints know.
+    pub(crate) fn checkpointed_end(&self, disk: DiskId, topic: &str, partition: PartitionIndex) -> Offset {
+        let own = &self[disk].checkpoints;
         let end = |it: &Checkpoints| it.recovery_point(topic, partition).max(it.high_watermark(topic, partition));
         if own.has(topic, partition) {
             return end(own);

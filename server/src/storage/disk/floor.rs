@@ -18,17 +18,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use corelane_core::config::FLOOR_SETTING;
 use corelane_core::limits::{FLOOR_CREDIT_BYTES_MAX, FLOOR_CREDIT_PARTS, FLOOR_MARGIN_BYTES_MAX};
-use corelane_core::log::producers::ProducerVerdict;
-use corelane_core::metadata::is_internal_topic;
-use corelane_core::partition::Partition;
-use corelane_core::protocol::ErrorCode;
-use corelane_core::record::AppendError;
-use corelane_core::remote::METADATA_TOPIC;
-
-use crate::storage::log::{Incoming, PartitionLog};
-use crate::sys::Sys;
 
 /// The floor of one data directory. All shards share it.
 #[derive(Debug, Default)]
@@ -45,7 +35,7 @@ pub(crate) struct Floor {
 
 impl Floor {
     /// Whether this many more bytes would reach it.
-    pub(crate) fn is_within(&self, bytes: u64) -> bool {
+    pub(in crate::storage) fn is_within(&self, bytes: u64) -> bool {
         let left_bytes = self.limit_bytes.load(Ordering::Relaxed).saturating_sub(self.counted_bytes());
         self.is_reached() || (self.bytes() > 0 && left_bytes < bytes)
     }
@@ -56,7 +46,7 @@ impl Floor {
     }
 
     /// False in the first part of a start, when the other answers mean nothing.
-    pub(crate) fn is_measured(&self) -> bool {
+    pub(in crate::storage) fn is_measured(&self) -> bool {
         self.limit_bytes.load(Ordering::Relaxed) > 0 || self.is_reached()
     }
 
@@ -64,7 +54,7 @@ impl Floor {
         self.bytes.load(Ordering::Acquire)
     }
 
-    pub(crate) fn is_reached(&self) -> bool {
+    pub(in crate::storage) fn is_reached(&self) -> bool {
         self.lacking_bytes.load(Ordering::Acquire) != 0
     }
 
@@ -136,28 +126,6 @@ impl Credit {
             self.floor.lacking_bytes.fetch_max(bytes, Ordering::Relaxed);
         }
         fits
-    }
-}
-
-impl<S: Sys> PartitionLog<S> {
-    /// The answer to a batch below the floor; `None` if it is handled as usual.
-    #[cold]
-    pub(in crate::storage) fn floor_refusal(&self, machine: &Partition, batch: &Incoming) -> Option<AppendError> {
-        let Incoming::Valid(batch) = batch else { return None };
-        // Tiered logs free space only after they have written to their metadata topic.
-        let is_exempt = is_internal_topic(&self.topic) || self.topic == METADATA_TOPIC;
-        if is_exempt || machine.producers().check(batch.header()) != ProducerVerdict::Append {
-            return None;
-        }
-        let message = format!(
-            "the disk of {} on broker {} is nearly full, and takes records again once {} bytes are free; delete \
-             topics or records, lower their retention, enlarge the disk, or lower {FLOOR_SETTING}; for a tiered \
-             topic, check the store instead",
-            self.name,
-            self.node,
-            self.credit.borrow().floor.resume_bytes()
-        );
-        Some(AppendError::new(ErrorCode::KAFKA_STORAGE_ERROR, message))
     }
 }
 

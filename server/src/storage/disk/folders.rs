@@ -8,26 +8,21 @@ use bytes::Bytes;
 use corelane_core::base::{PartitionIndex, TopicId};
 use corelane_core::log::names::{DirectoryStage, PartitionDirectory, SegmentFile, SegmentFileKind};
 use corelane_core::log::partition_metadata::PartitionMetadata;
-use corelane_core::protocol::ErrorCode;
-use corelane_core::record::AppendError;
 use corelane_core::replication::PartitionKey;
 
+use super::Disk;
 use super::reserve_file::{Priority, Reserve};
 use super::segment_files::remove_all;
 use super::unusable::unusable_log;
-use crate::storage::log::{PartitionLog, State};
 use crate::sys::Sys;
-use crate::task_sync::GroupCommit;
 
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 
 /// Makes sure that the directory exists and belongs to this topic. A directory of another topic that had the same name
-/// is renamed, never overwritten. `root_syncs` shares the sync of the data directory, `root`, with logs that are opened
-/// at the same time.
+/// is renamed, never overwritten.
 pub(in crate::storage) async fn ensure_owned<S: Sys>(
     sys: &S,
-    root: &Path,
-    root_syncs: &GroupCommit,
+    disk: &Disk<S>,
     topic: &str,
     key: PartitionKey,
     directory: &Path,
@@ -40,7 +35,7 @@ pub(in crate::storage) async fn ensure_owned<S: Sys>(
             Ok(found) => {
                 let stage = DirectoryStage::Stray(unique(sys));
                 let aside = PartitionDirectory { topic: topic.to_owned(), partition: key.index, stage };
-                let aside = root.join(aside.name());
+                let aside = disk.directory().path.join(aside.name());
                 tracing::warn!(directory = %directory.display(), topic_id = %found.topic_id, aside = %aside.display(),
                     "directory belongs to another topic and is put aside");
                 sys.rename(directory.to_owned(), aside).await?;
@@ -57,7 +52,7 @@ pub(in crate::storage) async fn ensure_owned<S: Sys>(
     sys.create_directory(directory.to_owned()).await?;
     let text = PartitionMetadata { topic_id: key.topic }.to_text();
     sys.replace_file(&metadata, Bytes::from(text)).await?;
-    root_syncs.share(|| sys.sync_directory(root.to_owned())).await
+    disk.sync_names(sys).await
 }
 
 /// Whether a directory has a segment, and does not belong to another topic of the same name.
@@ -76,7 +71,7 @@ async fn is_of_other_topic<S: Sys>(sys: &S, directory: &Path, key: PartitionKey)
 }
 
 /// Makes the name of a renamed directory unique.
-pub(in crate::storage) fn unique<S: Sys>(sys: &S) -> String {
+pub(super) fn unique<S: Sys>(sys: &S) -> String {
     format!("{:016x}{:016x}", sys.random(), sys.random())
 }
 
@@ -84,7 +79,7 @@ pub(in crate::storage) fn unique<S: Sys>(sys: &S) -> String {
 pub(crate) type Fate = fn(String) -> DirectoryStage;
 
 /// Gives the directory of a partition in `root` the name of its fate, and returns its new path.
-async fn rename_as<S: Sys>(
+pub(in crate::storage) async fn rename_as<S: Sys>(
     sys: &S,
     root: &Path,
     topic: &str,
@@ -145,30 +140,4 @@ pub(crate) async fn remove_tree<S: Sys>(sys: &S, directory: PathBuf) -> io::Resu
     let files = sys.list(directory.clone()).await?;
     remove_all(sys, files.into_iter().map(|entry| directory.join(entry.name))).await?;
     sys.remove_directory(directory).await
-}
-
-impl<S: Sys> PartitionLog<S> {
-    /// Makes the log of a deleted topic refuse further appends.
-    pub(crate) fn close_as_deleted(&self) {
-        self.state.set(State::Closed);
-        self.writer.journaling.release();
-        self.notify_readers();
-        self.queue.wake_roll_requesters();
-    }
-
-    /// Closes the log of a deleted topic and renames its directory, so that a topic of the same name can be created at
-    /// once. Returns the new path. After a crash, the next start removes a deleted directory.
-    pub(crate) async fn retire(&self, for_appends: ErrorCode, fate: Fate) -> io::Result<PathBuf> {
-        self.close_as_deleted();
-        self.queue.drained().await;
-        let _guard = self.maintenance.lock().await;
-        self.writer.sync_task.ended().await;
-        self.writer.unsynced.close_logs();
-        self.pending.refuse_all(&AppendError::new(for_appends, "the topic was deleted, or its replica has moved"));
-        self.acknowledge();
-        let root = self.files.directory().parent().map(Path::to_owned).unwrap_or_default();
-        let deleted = rename_as(&self.sys, &root, &self.topic, self.key.index, fate).await?;
-        self.files.retry_opening(|| self.sys.sync_directory(root.clone())).await?;
-        Ok(deleted)
-    }
 }

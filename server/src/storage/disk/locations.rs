@@ -11,12 +11,13 @@ use corelane_core::limits::PREFERRED_DIRECTORIES_MAX;
 use corelane_core::replication::PartitionKey;
 
 use super::checkpoints::LogName;
+use super::directories::DiskId;
 
 /// The place of one log. The default is that of a new one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Location {
-    /// The index of its data directory; `None` until one is chosen.
-    pub(crate) directory: Option<usize>,
+    /// Its data directory; `None` until one is chosen.
+    pub(crate) directory: Option<DiskId>,
     /// The node had the replica at its start, so an earlier run may have stored records.
     pub(crate) is_of_start: bool,
     /// Why the log must not be opened, and the way out.

@@ -16,7 +16,6 @@ use corelane_core::limits::{
 use corelane_core::replication::PartitionKey;
 
 use crate::error_hints::lacks_space;
-use crate::storage::log::PartitionLog;
 use crate::sys::{DiskSpace, OpenMode, Sys};
 
 const NAME: &str = ".corelane_reserve";
@@ -88,12 +87,6 @@ impl<'a, S: Sys> Reserve<'a, S> {
             self.sys.truncate(&file, rest).await?;
         }
         Ok(rest < len)
-    }
-}
-
-impl<S: Sys> PartitionLog<S> {
-    pub(crate) fn reserve(&self) -> Reserve<'_, S> {
-        self.files.reserve()
     }
 }
 

@@ -6,8 +6,8 @@
 //!   [relocation](crate::coordination::relocation). Releases of that format replace the file at each start, so the line
 //!   also goes when one of them has used the directory in between.
 //! - A broker of a cluster adds [`OF_CLUSTER`], because nothing else says so before it has partitions.
-//! - [`JOURNAL`] marks a directory whose first start knew journals. Nobody goes back from there to Kafka or an earlier
-//!   release, which cannot replay them. If such a release does run, the line goes.
+//! - [`JOURNAL`] marks a directory whose first start knew journals. Kafka and format versions below 4 cannot
+//!   replay them, so a directory without the line gets none by default.
 //! - A node with several data directories counts the others, so that its next start notices one that was taken out.
 
 use std::io;
@@ -21,7 +21,7 @@ use crate::sys::Sys;
 /// Kafka's record of a clean stop, in each data directory.
 pub(crate) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
-pub(in crate::storage) const RUN_FILE: &str = ".corelane_run";
+pub(super) const RUN_FILE: &str = ".corelane_run";
 
 /// The second line.
 const RELOCATED: &str = "coordinators=kafka";

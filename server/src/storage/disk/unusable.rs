@@ -8,11 +8,6 @@ use std::io;
 use std::path::Path;
 
 use corelane_core::base::FilePosition;
-use corelane_core::protocol::ErrorCode;
-use corelane_core::record::AppendError;
-
-use crate::storage::log::{PartitionLog, State};
-use crate::sys::Sys;
 
 /// The error of a log that is refused. The message names the cause and the remedy.
 pub(crate) fn unusable_log(message: impl Into<String>) -> io::Error {
@@ -78,26 +73,4 @@ pub(in crate::storage) fn lost_remote_epochs(folder: &Path) -> io::Error {
 /// Logs why a partition is offline.
 pub(crate) fn report_unusable_log(partition: &str, error: &io::Error) {
     tracing::error!(%partition, %error, "log is refused and left as it is; the partition is offline on this broker");
-}
-
-impl<S: Sys> PartitionLog<S> {
-    /// Takes an open log offline until the next start.
-    pub(crate) fn refuse(&self, error: &io::Error) {
-        if self.is_refused.replace(true) {
-            return;
-        }
-        report_unusable_log(&self.name, error);
-        self.state.set(State::Fenced);
-        self.schedule_housekeeping();
-        self.notify_readers();
-        self.writer.unsynced.close_logs();
-        self.queue.wake_roll_requesters();
-        let message = format!("the log of {} is refused; the broker's log names the cause", self.name);
-        self.pending.refuse_all(&AppendError::new(ErrorCode::KAFKA_STORAGE_ERROR, message));
-    }
-
-    /// Whether the log was refused after it had been opened.
-    pub(crate) fn is_refused(&self) -> bool {
-        self.is_refused.get()
-    }
 }

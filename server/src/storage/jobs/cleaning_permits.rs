@@ -42,7 +42,7 @@ impl CleaningPermits {
     }
 
     /// The number of cleanings that share the cleaner's rate.
-    pub(in crate::storage) fn running(&self) -> u32 {
+    pub(super) fn running(&self) -> u32 {
         self.running.load(Ordering::Relaxed)
     }
 }

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use corelane_core::base::Offset;
 use corelane_core::log::epochs::{EpochEntry, LeaderEpochs};
 
-use super::LogWriter;
+use super::LocalLog;
+use super::locks::Frozen;
 use crate::sys::Sys;
 use crate::task_sync::Mutex;
 
@@ -24,7 +25,7 @@ pub(crate) struct LeaderEpochFile {
 
 impl LeaderEpochFile {
     /// A file that holds `contents`.
-    pub(in crate::storage) fn new(contents: LeaderEpochs) -> Self {
+    pub(super) fn new(contents: LeaderEpochs) -> Self {
         Self { contents: RefCell::new(contents), writing: Mutex::default() }
     }
 
@@ -40,25 +41,20 @@ impl LeaderEpochFile {
     }
 
     /// Whether the file exists and is not corrupt.
-    pub(in crate::storage) async fn is_readable<S: Sys>(sys: &S, directory: &Path) -> io::Result<bool> {
+    pub(super) async fn is_readable<S: Sys>(sys: &S, directory: &Path) -> io::Result<bool> {
         let bytes = sys.read_file(directory.join(LEADER_EPOCH_FILE)).await?;
         Ok(bytes
             .is_some_and(|bytes| !bytes.is_empty() && LeaderEpochs::parse(&String::from_utf8_lossy(&bytes)).is_ok()))
     }
 
     /// Replaces the file if the epochs have changed.
-    pub(in crate::storage) async fn update<S: Sys>(
-        &self,
-        sys: &S,
-        directory: &Path,
-        epochs: LeaderEpochs,
-    ) -> io::Result<()> {
+    pub(super) async fn update<S: Sys>(&self, sys: &S, directory: &Path, epochs: LeaderEpochs) -> io::Result<()> {
         let _writing = self.writing.lock().await;
         self.replace(sys, directory, epochs).await
     }
 
     /// Writes the file even if it has never had an epoch.
-    pub(in crate::storage) async fn create<S: Sys>(&self, sys: &S, directory: &Path) -> io::Result<()> {
+    pub(super) async fn create<S: Sys>(&self, sys: &S, directory: &Path) -> io::Result<()> {
         let _writing = self.writing.lock().await;
         let text = self.contents.borrow().to_text();
         sys.replace_file(&directory.join(LEADER_EPOCH_FILE), Bytes::from(text)).await
@@ -73,7 +69,7 @@ impl LeaderEpochFile {
     }
 
     /// The start offset of the first of these epochs that the file lacks.
-    pub(in crate::storage) fn lacks_from(&self, epochs: &LeaderEpochs) -> Option<Offset> {
+    pub(super) fn lacks_from(&self, epochs: &LeaderEpochs) -> Option<Offset> {
         let known = self.contents.borrow();
         // The first epoch begins later once the log's start has moved. Opening the log makes the same adjustment.
         let first = epochs.entries().first();
@@ -89,7 +85,7 @@ impl LeaderEpochFile {
     }
 }
 
-impl<S: Sys> LogWriter<S> {
+impl<S: Sys> LocalLog<S> {
     /// Writes the log's leader epochs to their file if they have changed.
     pub(in crate::storage) async fn write_leader_epochs(&self) -> io::Result<()> {
         // Order: the epochs are read after the wait, so that older ones never replace newer ones.
@@ -106,10 +102,12 @@ impl<S: Sys> LogWriter<S> {
         self.files.reserve().write(|| self.files.retry_opening(replace)).await
     }
 
-    pub(in crate::storage) fn has_unwritten_epoch_below(&self, end: Offset) -> bool {
+    pub(super) fn has_unwritten_epoch_below(&self, end: Offset) -> bool {
         self.leader_epoch_file.lacks_from(self.machine.borrow().epochs()).is_some_and(|start| start < end)
     }
+}
 
+impl<S: Sys> Frozen<'_, S> {
     /// Forgets the leader epochs that begin at `offset` or later.
     pub(in crate::storage) async fn truncate_leader_epochs(&self, offset: Offset) -> io::Result<()> {
         let _writing = self.leader_epoch_file.writing.lock().await;
@@ -117,7 +115,7 @@ impl<S: Sys> LogWriter<S> {
         epochs.truncate_to(offset);
         // Order: while the file has such an epoch, the leader must find it in each fetch, and send no records.
         self.replace_leader_epochs(&epochs).await?;
-        self.machine.borrow_mut().truncate_epochs(offset);
+        self.machine.change(|machine| machine.truncate_epochs(offset));
         Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! The files that a log holds open, and how it opens others when descriptors are short.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{OnceCell, Ref, RefCell};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use corelane_core::compact::CompactCollect;
 use corelane_core::log::names::SegmentFileKind;
 
 use super::open_files::OpenFiles;
-use crate::storage::disk::{Priority, Reserve, path_of};
+use crate::storage::disk::{Disk, Priority, Reserve, path_of};
 use crate::sys::{OpenMode, Sys};
 
 /// Open files of one segment.
@@ -43,10 +43,10 @@ impl<S: Sys> SegmentFiles<S> {
 /// Open files of a log's segments, by base offset. The last segment is the active one, whose `.log` is always open.
 pub(in crate::storage) struct LogFiles<S: Sys> {
     sys: S,
+    disk: RefCell<Rc<Disk<S>>>,
     opened_in: PathBuf,
     /// After a move: the log's folder in each data directory. No path is ever replaced, so tasks can borrow them.
     folders: OnceCell<Vec<PathBuf>>,
-    folder_index: Cell<usize>,
     pub(in crate::storage) open_files: Rc<OpenFiles<S>>,
     priority: Priority,
     segments: RefCell<BTreeMap<Offset, SegmentFiles<S>>>,
@@ -56,8 +56,9 @@ pub(in crate::storage) struct LogFiles<S: Sys> {
 
 impl<S: Sys> LogFiles<S> {
     /// Only the `.log` of the active segment is open.
-    pub(in crate::storage) fn new(
+    pub(super) fn new(
         sys: &S,
+        disk: Rc<Disk<S>>,
         directory: PathBuf,
         open_files: Rc<OpenFiles<S>>,
         priority: Priority,
@@ -67,9 +68,9 @@ impl<S: Sys> LogFiles<S> {
         let segments = RefCell::new([(active, SegmentFiles::of_log(log.clone()))].collect_map());
         Rc::new(Self {
             sys: sys.clone(),
+            disk: RefCell::new(disk),
             opened_in: directory,
             folders: OnceCell::new(),
-            folder_index: Cell::new(0),
             open_files,
             priority,
             segments,
@@ -79,28 +80,32 @@ impl<S: Sys> LogFiles<S> {
 
     /// The log's folder.
     pub(in crate::storage) fn directory(&self) -> &PathBuf {
-        self.folders.get().map_or(&self.opened_in, |folders| &folders[self.folder_index.get()])
+        self.folders.get().map_or(&self.opened_in, |folders| &folders[self.disk().id.index()])
     }
 
-    /// Opens files in one of `folders` from now on. Those are the same at each call.
-    pub(in crate::storage) fn move_to(&self, folders: Vec<PathBuf>, index: usize) {
-        self.folders.get_or_init(|| folders);
-        self.folder_index.set(index);
+    pub(in crate::storage) fn disk(&self) -> Ref<'_, Rc<Disk<S>>> {
+        self.disk.borrow()
+    }
+
+    /// Opens files in the folder of the same name on `disk` from now on.
+    pub(super) fn move_to(&self, disk: Rc<Disk<S>>, name: &str) {
+        self.folders.get_or_init(|| disk.directories.all().iter().map(|it| it.path.join(name)).collect());
+        self.disk.replace(disk);
     }
 
     /// Closes everything and goes on with another file of the active segment.
-    pub(in crate::storage) fn reset(&self, active: Offset, log: S::File) {
+    pub(super) fn reset(&self, active: Offset, log: S::File) {
         self.segments.borrow_mut().clear();
         self.begin_segment(active, log);
     }
 
     /// The `.log` of the active segment.
-    pub(in crate::storage) fn active_log(&self) -> S::File {
+    pub(super) fn active_log(&self) -> S::File {
         self.active.borrow().1.clone()
     }
 
     /// The `.log` of a segment, if it is open.
-    pub(in crate::storage) fn log(&self, base: Offset) -> Option<S::File> {
+    pub(super) fn log(&self, base: Offset) -> Option<S::File> {
         self.segments.borrow().get(&base).and_then(|files| files.log.clone())
     }
 
@@ -118,24 +123,24 @@ impl<S: Sys> LogFiles<S> {
     }
 
     /// Closes the indexes of the active segment.
-    pub(in crate::storage) fn close_active_indexes(&self) {
+    pub(super) fn close_active_indexes(&self) {
         self.segments.borrow_mut().values_mut().next_back().into_iter().for_each(SegmentFiles::close_indexes);
     }
 
     /// Makes the segment at `base` the active one.
-    pub(in crate::storage) fn begin_segment(&self, base: Offset, log: S::File) {
+    pub(super) fn begin_segment(&self, base: Offset, log: S::File) {
         self.active.replace((base, log.clone()));
         self.segments.borrow_mut().insert(base, SegmentFiles::of_log(log));
     }
 
     /// Closes the files of a segment that has ended.
-    pub(in crate::storage) fn close(&self, base: Offset) {
+    pub(super) fn close(&self, base: Offset) {
         self.segments.borrow_mut().remove(&base);
     }
 
     /// Closes the files of a segment that can be opened again when they are needed: all but the active `.log`. Returns
     /// true if the `.log` of an ended segment stays because it is in use. The next reader would open it a second time.
-    pub(in crate::storage) fn close_unneeded(&self, base: Offset) -> bool {
+    pub(super) fn close_unneeded(&self, base: Offset) -> bool {
         let mut segments = self.segments.borrow_mut();
         let Some(files) = segments.get_mut(&base) else { return false };
         files.close_indexes();
@@ -160,18 +165,14 @@ impl<S: Sys> LogFiles<S> {
     }
 
     /// A file of a segment, opened for reading if it is not open.
-    pub(in crate::storage) async fn segment_file(
-        self: &Rc<Self>,
-        base: Offset,
-        kind: SegmentFileKind,
-    ) -> io::Result<S::File> {
+    pub(super) async fn segment_file(self: &Rc<Self>, base: Offset, kind: SegmentFileKind) -> io::Result<S::File> {
         // Appends share the indexes of the active segment.
         let mode = if base == self.active.borrow().0 { OpenMode::Write } else { OpenMode::Read };
         self.opened_file(base, kind, mode).await
     }
 
     /// A file of a segment, opened in `mode` if it is not open.
-    pub(in crate::storage) async fn opened_file(
+    pub(super) async fn opened_file(
         self: &Rc<Self>,
         base: Offset,
         kind: SegmentFileKind,

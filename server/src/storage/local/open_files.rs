@@ -61,7 +61,7 @@ impl<S: Sys> OpenFiles<S> {
 
     /// Waits until one more segment may end. Returns a permit to hold until its log is on the device, and one to hold
     /// until it has ended.
-    pub(in crate::storage) async fn permit_roll(&self, sys: &S) -> (Permit, Permit) {
+    pub(super) async fn permit_roll(&self, sys: &S) -> (Permit, Permit) {
         let ended_logs_max = (ENDED_LOGS_MAX / usize::from(sys.shards())).max(ENDED_LOGS_OF_A_SHARD_MIN);
         // Order: a roll returns the second permit, only a sync returns the first.
         let ended_log = self.ended_logs.acquire(ended_logs_max).await;
@@ -69,7 +69,7 @@ impl<S: Sys> OpenFiles<S> {
     }
 
     /// Waits until one more sync may open files.
-    pub(in crate::storage) async fn permit_sync(&self) -> Permit {
+    pub(super) async fn permit_sync(&self) -> Permit {
         self.syncs.acquire(FILES_AT_ONCE_MAX).await
     }
 
@@ -89,7 +89,7 @@ impl<S: Sys> OpenFiles<S> {
     }
 
     /// Notes that files of a segment were opened, and closes those of the oldest segments above the bound.
-    pub(in crate::storage) fn note_opened(&self, files: &Rc<LogFiles<S>>, base: Offset) {
+    pub(super) fn note_opened(&self, files: &Rc<LogFiles<S>>, base: Offset) {
         self.opened.borrow_mut().push_back((Rc::downgrade(files), base));
         self.close_oldest(self.opened_max);
     }

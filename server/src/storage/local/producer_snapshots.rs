@@ -1,4 +1,4 @@
-//! The idempotent producers of a partition, and the snapshots from which a recovery restores them.
+//! The snapshots from which a recovery restores the idempotent producers of a log.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -10,11 +10,10 @@ use corelane_core::limits::PRODUCERS_PER_STEP_MAX;
 use corelane_core::log::names::SegmentFileKind;
 use corelane_core::log::producers::{RECENT_BATCHES_FILE, SnapshotBuilder};
 use corelane_core::partition::Segment;
-use corelane_core::protocol::messages::describe_producers_response::ProducerState;
 
-use super::LogWriter;
+use super::LocalLog;
+use super::locks::Writer;
 use crate::storage::disk::{path_of, remove_all};
-use crate::storage::log::PartitionLog;
 use crate::sys::{OpenMode, Sys};
 
 /// The newest producer snapshots are kept: one may be damaged, and one may lie beyond what was synced.
@@ -23,37 +22,20 @@ use crate::sys::{OpenMode, Sys};
 /// may go back far. Kafka's tiered storage also needs one for each segment.
 const SNAPSHOTS_KEPT: usize = 3;
 
-/// The producers that a partition knows. They may be millions, so `charge` must grant their bytes first.
-pub(crate) fn producers<S: Sys>(
-    log: &PartitionLog<S>,
-    charge: impl FnOnce(usize) -> bool,
-) -> Option<Vec<ProducerState>> {
-    let machine = log.machine.borrow();
-    let states = machine.producers().iter().map(|(id, entry)| ProducerState {
-        producer_id: id,
-        producer_epoch: i32::from(entry.epoch.0),
-        last_sequence: entry.last_sequence(),
-        last_timestamp: entry.last_timestamp,
-        coordinator_epoch: entry.coordinator_epoch,
-        current_txn_start_offset: entry.transaction_start.unwrap_or(Offset(-1)),
-    });
-    charge(machine.producers().len() * size_of::<ProducerState>()).then(|| states.collect())
-}
-
 /// The producer snapshots in a partition's directory, by the offsets that name them.
 pub(in crate::storage) struct ProducerSnapshots(RefCell<BTreeSet<Offset>>);
 
 impl ProducerSnapshots {
-    pub(in crate::storage) fn new(offsets: BTreeSet<Offset>) -> Self {
+    pub(super) fn new(offsets: BTreeSet<Offset>) -> Self {
         Self(RefCell::new(offsets))
     }
 
     /// Applies the result of a recovery.
-    pub(in crate::storage) fn reset(&self, offsets: BTreeSet<Offset>) {
+    pub(super) fn reset(&self, offsets: BTreeSet<Offset>) {
         *self.0.borrow_mut() = offsets;
     }
 
-    pub(in crate::storage) fn add(&self, offset: Offset) {
+    pub(super) fn add(&self, offset: Offset) {
         self.0.borrow_mut().insert(offset);
     }
 
@@ -71,34 +53,9 @@ impl ProducerSnapshots {
     }
 }
 
-impl<S: Sys> LogWriter<S> {
-    /// Writes a snapshot of the producers as of the log's end.
-    pub(in crate::storage) async fn write_producer_snapshot(&self) -> io::Result<()> {
-        let (end, contents) = self.take_producer_snapshot().await;
-        self.store_producer_snapshot(end, contents).await
-    }
-
-    /// The log's end, and the snapshot as of it. The caller holds back appends, because many producers take turns.
-    pub(in crate::storage) async fn take_producer_snapshot(&self) -> (Offset, Bytes) {
-        let end = self.machine.borrow().log_end();
-        let count = self.machine.borrow().producers().len();
-        let mut builder = SnapshotBuilder::new(count);
-        for step in 0..count.div_ceil(PRODUCERS_PER_STEP_MAX) {
-            if step > 0 {
-                self.sys.pace().await;
-            }
-            let machine = self.machine.borrow();
-            if machine.producers().len() != count || machine.log_end() != end {
-                // The expiry does not wait for the append queue.
-                return (machine.log_end(), machine.producers().to_snapshot());
-            }
-            builder.add(machine.producers(), PRODUCERS_PER_STEP_MAX);
-        }
-        (end, builder.finish())
-    }
-
+impl<S: Sys> LocalLog<S> {
     /// Writes a snapshot as of `end`, and removes those that it makes needless.
-    pub(in crate::storage) async fn store_producer_snapshot(&self, end: Offset, contents: Bytes) -> io::Result<()> {
+    pub(super) async fn store_producer_snapshot(&self, end: Offset, contents: Bytes) -> io::Result<()> {
         // Order: after a kill, a start reads only the batches from the last snapshot on.
         if self.has_unwritten_epoch_below(end) {
             self.write_leader_epochs().await?;
@@ -145,5 +102,32 @@ impl<S: Sys> LogWriter<S> {
             remove_all(&self.sys, [path]).await.inspect_err(|_| self.producer_snapshots.add(offset))?;
         }
         Ok(())
+    }
+}
+
+impl<S: Sys> Writer<S> {
+    /// Writes a snapshot of the producers as of the log's end.
+    pub(super) async fn write_producer_snapshot(&self) -> io::Result<()> {
+        let (end, contents) = self.take_producer_snapshot().await;
+        self.store_producer_snapshot(end, contents).await
+    }
+
+    /// The log's end, and the snapshot as of it. Many producers take several turns.
+    pub(super) async fn take_producer_snapshot(&self) -> (Offset, Bytes) {
+        let end = self.machine.borrow().log_end();
+        let count = self.machine.borrow().producers().len();
+        let mut builder = SnapshotBuilder::new(count);
+        for step in 0..count.div_ceil(PRODUCERS_PER_STEP_MAX) {
+            if step > 0 {
+                self.sys.pace().await;
+            }
+            let machine = self.machine.borrow();
+            if machine.producers().len() != count || machine.log_end() != end {
+                // The expiry does not wait for the append queue.
+                return (machine.log_end(), machine.producers().to_snapshot());
+            }
+            builder.add(machine.producers(), PRODUCERS_PER_STEP_MAX);
+        }
+        (end, builder.finish())
     }
 }

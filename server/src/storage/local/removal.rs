@@ -19,87 +19,23 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::rc::Rc;
 use std::sync::Arc;
 
-use corelane_core::base::{Monotonic, Offset, Timestamp};
+use corelane_core::base::{Offset, Timestamp};
 use corelane_core::limits::DELETED_FILES_CHECK_INTERVAL_MS;
-use corelane_core::log::names::{FileStage, SegmentFileKind};
 use corelane_core::log::retention::Expired;
-use corelane_core::protocol::ErrorCode;
-use corelane_core::replication::PartitionKey;
 
-use crate::storage::disk::{SEGMENT_FILES, path_of, remove_all, staged_path_of};
-use crate::storage::log::{LogOrError, PartitionLog, State, readable};
+use super::LocalLog;
+use super::locks::Maintenance;
+use super::retention_clock::SharedClock;
+use crate::storage::disk::{SEGMENT_FILES, remove_all};
+use crate::storage::state::State;
 use crate::sys::{Class, Sys};
-use crate::task_sync::{Either, LocalBoxFuture, first_of};
+use crate::task_sync::LocalBoxFuture;
 
-/// Records of a partition to delete.
-#[derive(Clone, Copy, Debug)]
-pub struct DeleteRecordsItem {
-    pub partition: PartitionKey,
-    /// All records below this offset are deleted; `None` is the high watermark.
-    pub before: Option<Offset>,
-    /// Until when to wait for the replicas on other brokers.
-    pub deadline: Monotonic,
-}
-
-/// Raises the start of a log in memory. The caller writes it to the checkpoint before it answers the client. After a
-/// crash in between, the records are back unless their segments were removed, but no client has seen the deletion
-/// succeed.
-///
-/// Segments below the start are removed at once: on a full disk the checkpoint could not be written before. So this
-/// also works on a log that refuses appends, if this node leads it.
-pub(crate) fn delete_records<S: Sys>(log: LogOrError<S>, before: Option<Offset>) -> Result<Offset, ErrorCode> {
-    let log = readable(log)?;
-    let start = log.machine.borrow_mut().delete_records(before)?;
-    log.notify_readers();
-    log.remove_deleted_records();
-    Ok(start)
-}
-
-/// Must precede that checkpoint, because the log may be about to move to another data directory.
-pub(crate) async fn await_directory<S: Sys>(
-    log: Option<Rc<PartitionLog<S>>>,
-    deadline: Monotonic,
-) -> Result<(), ErrorCode> {
-    let Some(log) = log.filter(|log| log.moving.next_directory.get().is_some()) else { return Ok(()) };
-    match first_of(log.directory_settled(), log.sys.sleep_until(deadline)).await {
-        Either::First(true) => Ok(()),
-        Either::First(false) => Err(ErrorCode::KAFKA_STORAGE_ERROR),
-        Either::Second(()) => Err(ErrorCode::REQUEST_TIMED_OUT),
-    }
-}
-
-impl<S: Sys> PartitionLog<S> {
-    /// Removes the segments that have expired. Does nothing while the log is cleaned or truncated, so that other logs
-    /// do not wait.
-    ///
-    /// # Errors
-    /// A file could not be examined, renamed or removed; the next call tries again.
-    pub(crate) async fn apply_retention(self: &Rc<Self>) -> io::Result<()> {
-        if self.cleaning.is_running() || self.is_being_truncated() {
-            return Ok(());
-        }
-        let _guard = self.maintenance.lock().await;
-        if self.state.get() != State::Serving {
-            // A paused log does this itself, each time that it tries to reopen.
-            return Ok(());
-        }
-        let Some(expired) = self.expired().await? else { return Ok(()) };
-        // A segment can be removed only once it is synced. Ended segments can wait for the next call. The active one is
-        // synced now, because no later write may come to trigger that.
-        if expired.includes_active {
-            self.roll_and_sync().await;
-            if self.state.get() != State::Serving {
-                return Ok(());
-            }
-        }
-        self.writer.sync_ended_segments();
-        self.remove_segments_below(expired.log_start).await
-    }
-
-    pub(in crate::storage) async fn expired(&self) -> io::Result<Option<Expired>> {
+impl<S: Sys> Maintenance<S> {
+    /// The segments that retention would remove now.
+    pub(in crate::storage) async fn expired(&self, clock: &SharedClock) -> io::Result<Option<Expired>> {
         let (bases, is_dated) = {
             let machine = self.machine.borrow();
             let timeless =
@@ -112,119 +48,42 @@ impl<S: Sys> PartitionLog<S> {
         };
         let mut modified = BTreeMap::new();
         for base in bases.into_iter().filter(|_| is_dated) {
-            let file = self.files.segment_file(base, SegmentFileKind::Log).await?;
-            modified.insert(base, self.sys.modified(&file)?);
+            modified.insert(base, self.modified(base).await?);
         }
         // Kafka keeps an active segment whose records are all deleted. It may be the one that fills the disk.
         if self.wholly_deleted().is_some() && (self.lacks_space() || self.disk_needs_room().await) {
             return Ok(self.wholly_deleted());
         }
-        Ok(self.machine.borrow().expired(&modified, self.retention_clock.time(&self.sys)))
-    }
-
-    /// Whether the device or the remote store may have records below the log's start. Only the checkpoint hides them
-    /// after a crash.
-    pub(crate) fn may_store_deleted_records(&self) -> bool {
-        let machine = self.machine.borrow();
-        self.is_removal_unsynced.get()
-            || machine.settings().tiering.is_some()
-            || machine.lacks_records()
-            || self.is_deletion_requested()
-            || machine.segments().first().is_some_and(|it| it.base < machine.log_start())
-    }
-
-    /// All segments, if the log's start has passed the last record of the active one.
-    pub(in crate::storage) fn wholly_deleted(&self) -> Option<Expired> {
-        let machine = self.machine.borrow();
-        let all = Expired { segments: machine.segments().len(), includes_active: true, log_start: machine.log_start() };
-        (machine.written_bytes() > 0 && machine.log_start() >= machine.log_end()).then_some(all)
-    }
-
-    /// Ends the active segment, and waits until it is on the device. The caller holds the maintenance mutex.
-    pub(in crate::storage) async fn roll_and_sync(self: &Rc<Self>) {
-        let base = self.machine.borrow().active().base;
-        self.roll_active_segment().await;
-        if self.state.get() == State::Serving && self.machine.borrow().active().base > base {
-            self.writer.wait_until_durable(base).await;
-        }
-    }
-
-    /// Has the task of the append queue end the active segment, and waits until it has tried.
-    async fn roll_active_segment(self: &Rc<Self>) {
-        let attempts = self.queue.roll_attempts();
-        self.queue.request_roll();
-        self.drain_if_idle();
-        while self.state.get() == State::Serving && self.queue.roll_attempts() == attempts {
-            self.queue.roll_attempted().await;
-        }
+        Ok(self.machine.borrow().expired(&modified, clock.time(&self.sys)))
     }
 
     /// Raises the log's start, and removes the segments that lie wholly below it.
-    ///
-    /// # Errors
-    /// A file could not be renamed or removed; the next call tries again.
-    pub(crate) async fn advance_log_start(self: &Rc<Self>, offset: Offset) -> io::Result<()> {
-        let _guard = self.maintenance.lock().await;
-        self.remove_segments_below(offset).await
-    }
-
-    /// Raises the log's start in memory. Segments below it are removed in the background.
-    pub(crate) fn raise_log_start(self: &Rc<Self>, offset: Offset) {
-        self.machine.borrow_mut().advance_log_start(offset);
-        self.notify_readers();
-        self.remove_deleted_records();
-    }
-
-    /// Removes the segments and leader epochs below the log's start in the background.
-    fn remove_deleted_records(self: &Rc<Self>) {
-        if self.is_removal_queued.replace(true) {
-            return;
-        }
-        let this = Rc::clone(self);
-        self.sys.spawn_as(Class::Background, "remove deleted records", async move {
-            let _guard = this.maintenance.lock().await;
-            this.is_removal_queued.set(false);
-            // The directory of a closed log may belong to another topic by now.
-            if matches!(this.state.get(), State::Fenced | State::Closed) {
-                return;
-            }
-            let start = this.machine.borrow().log_start();
-            if let Err(error) = this.remove_segments_below(start).await {
-                tracing::warn!(partition = %this.name, %error, "segments or leader epochs below the log's start could not be removed; tried again");
-            }
-        });
-    }
-
-    /// Like [`advance_log_start`](Self::advance_log_start), for a caller that holds the maintenance mutex.
     #[inline(never)]
-    pub(in crate::storage) fn remove_segments_below(
-        self: &Rc<Self>,
-        offset: Offset,
-    ) -> LocalBoxFuture<'_, io::Result<()>> {
+    pub(in crate::storage) fn remove_segments_below(&self, offset: Offset) -> LocalBoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
-            self.machine.borrow_mut().advance_log_start(offset);
-            self.notify_readers();
+            self.machine.change(|machine| machine.advance_log_start(offset));
+            self.tell(|log| log.start_moved());
             self.remove_unneeded_segments().await?;
-            self.writer.write_leader_epochs().await
+            self.write_leader_epochs().await
         })
     }
 
-    pub(in crate::storage) async fn remove_unneeded_segments(self: &Rc<Self>) -> io::Result<()> {
+    pub(in crate::storage) async fn remove_unneeded_segments(&self) -> io::Result<()> {
         let mut was_full = self.lacks_space();
         loop {
             let Some(base) = self.machine.borrow().removable() else { return Ok(()) };
             was_full = was_full || self.disk_needs_room().await;
             let deleted = {
-                let _write_guard = self.segment_lock.write().await;
+                let replacer = self.exclude_readers().await;
                 self.files.close(base);
                 self.is_removal_unsynced.set(true);
                 // Readers wait for the lock.
-                let deleted = self.sys.run_as(Class::Light, self.rename_to_deleted(base, &SEGMENT_FILES)).await?;
-                self.writer.transaction_indexes.remove(base);
-                self.machine.borrow_mut().forget(base);
+                let deleted = self.sys.run_as(Class::Light, replacer.rename_to_deleted(base, &SEGMENT_FILES)).await?;
+                self.transaction_indexes.remove(base);
+                self.machine.change(|machine| machine.forget(base));
                 deleted
             };
-            self.writer.sync_directory().await?;
+            self.sync_directory().await?;
             self.is_removal_unsynced.set(false);
             if self.machine.borrow().is_remote(self.machine.borrow().segments()[0].base.plus(-1)) {
                 tracing::info!(partition = %self.name, base_offset = base.0, "local segment deleted; its remote copy stays");
@@ -236,27 +95,8 @@ impl<S: Sys> PartitionLog<S> {
             } else {
                 self.remove_after_delay(deleted).await?;
             }
-            self.writer.remove_snapshots_below(base.plus(1)).await?;
+            self.remove_snapshots_below(base.plus(1)).await?;
         }
-    }
-
-    /// Takes files of a segment out of the log by renaming them, as far as they exist. Returns their new paths.
-    pub(in crate::storage) async fn rename_to_deleted(
-        &self,
-        base: Offset,
-        kinds: &[SegmentFileKind],
-    ) -> io::Result<Vec<PathBuf>> {
-        let mut renamed = Vec::new();
-        for kind in kinds.iter().copied() {
-            let deleted = staged_path_of(self.files.directory(), base, kind, FileStage::Deleted);
-            let rename = || self.sys.rename(path_of(self.files.directory(), base, kind), deleted.clone());
-            match self.reserve().write(rename).await {
-                Ok(()) => renamed.push(deleted),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(renamed)
     }
 
     /// Removes `.deleted` files after `file.delete.delay.ms`, or as soon as the disk is full. The next start removes
@@ -268,7 +108,7 @@ impl<S: Sys> PartitionLog<S> {
         }
         let (sys, name) = (self.sys.clone(), self.name.clone());
         let directory = self.files.directory().clone();
-        let floor = Arc::clone(self.credit.borrow().floor());
+        let floor = Arc::clone(self.files.disk().floor());
         self.sys.spawn_as(Class::Background, "remove segment", async move {
             let due = sys.now().plus_ms(delay_ms);
             while sys.now() < due && !floor.is_reached() && !sys.disk_is_full(directory.clone()).await {
@@ -280,16 +120,45 @@ impl<S: Sys> PartitionLog<S> {
         });
         Ok(())
     }
+}
+
+impl<S: Sys> LocalLog<S> {
+    /// All segments, if the log's start has passed the last record of the active one.
+    pub(in crate::storage) fn wholly_deleted(&self) -> Option<Expired> {
+        let machine = self.machine.borrow();
+        let all = Expired { segments: machine.segments().len(), includes_active: true, log_start: machine.log_start() };
+        (machine.written_bytes() > 0 && machine.log_start() >= machine.log_end()).then_some(all)
+    }
 
     /// Whether producers wait for free space, or a tiered log gives up segments early so that they need not.
     async fn disk_needs_room(&self) -> bool {
-        (self.is_tiered() && self.is_near_floor())
-            || self.credit.borrow().floor().is_reached()
+        (self.machine.borrow().settings().tiering.is_some() && self.is_near_floor())
+            || self.is_at_floor()
             || self.disk_is_full().await
     }
 
     /// Whether the disk has less space than a log needs to accept appends.
     pub(crate) async fn disk_is_full(&self) -> bool {
         self.sys.disk_is_full(self.files.directory().clone()).await
+    }
+
+    /// Whether less than twice the floor is free. Copied segments then go ahead of their local retention.
+    pub(crate) fn is_near_floor(&self) -> bool {
+        self.lacks_space() || self.files.disk().floor().is_near()
+    }
+
+    /// Whether its disk refuses producers.
+    pub(crate) fn is_at_floor(&self) -> bool {
+        self.files.disk().floor().is_reached()
+    }
+
+    /// Whether the log waits for free disk space.
+    pub(crate) fn lacks_space(&self) -> bool {
+        self.state.get() == State::Paused && self.was_disk_full.get()
+    }
+
+    /// Whether a loss of power could bring a removed segment back.
+    pub(in crate::storage) fn is_removal_unsynced(&self) -> bool {
+        self.is_removal_unsynced.get()
     }
 }

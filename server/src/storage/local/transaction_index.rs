@@ -19,10 +19,11 @@ use corelane_core::base::{FilePosition, Offset};
 use corelane_core::limits::INDEX_WINDOW_BYTES;
 use corelane_core::log::aborted::{ABORTED_BYTES, AbortedTransaction, good_bytes, parse, to_bytes};
 use corelane_core::log::names::SegmentFileKind;
+use corelane_core::partition::Partition;
 
-use super::LogWriter;
+use super::LocalLog;
+use super::locks::{Segments, Writer};
 use crate::storage::disk::path_of;
-use crate::storage::log::PartitionLog;
 use crate::sys::{OpenMode, Sys};
 
 /// Length of each `.txnindex` of a log, by the base offset of its segment.
@@ -32,27 +33,27 @@ pub(in crate::storage) type IndexLengths = BTreeMap<Offset, u64>;
 pub(in crate::storage) struct TransactionIndexes(RefCell<IndexLengths>);
 
 impl TransactionIndexes {
-    pub(in crate::storage) fn new(lengths: IndexLengths) -> Self {
+    pub(super) fn new(lengths: IndexLengths) -> Self {
         Self(RefCell::new(lengths))
     }
 
     /// Applies the result of a recovery.
-    pub(in crate::storage) fn reset(&self, lengths: IndexLengths) {
+    pub(super) fn reset(&self, lengths: IndexLengths) {
         *self.0.borrow_mut() = lengths;
     }
 
     /// The length of a segment's index, if it has one.
-    pub(in crate::storage) fn bytes_of(&self, segment: Offset) -> Option<u64> {
+    pub(super) fn bytes_of(&self, segment: Offset) -> Option<u64> {
         self.0.borrow().get(&segment).copied()
     }
 
     /// Forgets the index of a segment that was removed.
-    pub(in crate::storage) fn remove(&self, segment: Offset) {
+    pub(super) fn remove(&self, segment: Offset) {
         self.0.borrow_mut().remove(&segment);
     }
 
     /// Notes that a cleaned segment at `base` has replaced those at `replaced`.
-    pub(in crate::storage) fn replace(&self, replaced: &[Offset], base: Offset, bytes: u64) {
+    pub(super) fn replace(&self, replaced: &[Offset], base: Offset, bytes: u64) {
         let mut lengths = self.0.borrow_mut();
         for old in replaced {
             lengths.remove(old);
@@ -136,10 +137,10 @@ impl TransactionIndexes {
     }
 }
 
-impl<S: Sys> LogWriter<S> {
+impl<S: Sys> Writer<S> {
     /// Writes the transactions that the last write has aborted. Called before any of that write is visible.
-    pub(in crate::storage) async fn write_aborted(&self) -> io::Result<()> {
-        let aborted = self.machine.borrow_mut().take_unwritten_aborted();
+    pub(super) async fn write_aborted(&self) -> io::Result<()> {
+        let aborted = self.machine.change(Partition::take_unwritten_aborted);
         if aborted.is_empty() {
             return Ok(());
         }
@@ -156,7 +157,21 @@ impl<S: Sys> LogWriter<S> {
     }
 }
 
-impl<S: Sys> PartitionLog<S> {
+impl<S: Sys> LocalLog<S> {
+    /// Without a lock, an index may be removed or replaced during the search.
+    pub(super) async fn find_aborted(
+        &self,
+        segment: Offset,
+        from: Offset,
+        end: Offset,
+        count_max: usize,
+    ) -> io::Result<Option<Vec<AbortedTransaction>>> {
+        let find = || self.transaction_indexes.find(&self.sys, self.files.directory(), segment, from, end, count_max);
+        self.files.retry_opening(find).await
+    }
+}
+
+impl<S: Sys> Segments<S> {
     /// The aborted transactions with records from `from` to before `end`, for a read in `segment`.
     pub(in crate::storage) async fn aborted(
         &self,
@@ -175,9 +190,7 @@ impl<S: Sys> PartitionLog<S> {
         end: Offset,
         count_max: usize,
     ) -> io::Result<Option<Vec<AbortedTransaction>>> {
-        let find =
-            || self.writer.transaction_indexes.find(&self.sys, self.files.directory(), segment, from, end, count_max);
-        self.files.retry_opening(find).await
+        self.find_aborted(segment, from, end, count_max).await
     }
 }
 
@@ -216,7 +229,7 @@ pub(in crate::storage) async fn repair<S: Sys>(
 }
 
 /// Joins the aborts that a scan has found with those of the `.txnindex` whose markers are below `end`. The file wins.
-pub(in crate::storage) async fn with_stored<S: Sys>(
+pub(super) async fn with_stored<S: Sys>(
     sys: &S,
     directory: &Path,
     segment: Offset,
@@ -230,11 +243,7 @@ pub(in crate::storage) async fn with_stored<S: Sys>(
 }
 
 /// Length of the valid part of the `.txnindex` of a segment that is trusted, unless it is empty.
-pub(in crate::storage) async fn trusted_length<S: Sys>(
-    sys: &S,
-    directory: &Path,
-    segment: Offset,
-) -> io::Result<Option<u64>> {
+pub(super) async fn trusted_length<S: Sys>(sys: &S, directory: &Path, segment: Offset) -> io::Result<Option<u64>> {
     let path = path_of(directory, segment, SegmentFileKind::TransactionIndex);
     let bytes: Bytes = sys.read_file(path).await?.unwrap_or_default();
     Ok(Some(good_bytes(&bytes, Offset(i64::MAX))).filter(|bytes| *bytes > 0))

@@ -6,7 +6,8 @@ use std::rc::Rc;
 use corelane_core::id_map::IdSet;
 use corelane_core::replication::PartitionKey;
 
-use super::{PartitionLog, State};
+use super::PartitionLog;
+use crate::storage::state::State;
 use crate::sys::Sys;
 
 /// The logs of a shard that the next round visits.
@@ -26,10 +27,15 @@ impl DueLogs {
 impl<S: Sys> PartitionLog<S> {
     /// Must accompany every change after which the log [needs housekeeping](Self::needs_housekeeping). Debug builds
     /// check that.
-    pub(in crate::storage) fn schedule_housekeeping(&self) {
+    pub(super) fn schedule_housekeeping(&self) {
         if !self.is_housekeeping_due.replace(true) {
             self.due_logs.add(self.key);
         }
+    }
+
+    /// Asks for the first visit, once the shard serves the log.
+    pub(crate) fn begin_housekeeping(&self) {
+        self.due_logs.add(self.key);
     }
 
     /// Whether the log has failed, waits for its disk, or has records that `flush.ms` will sync.
@@ -39,10 +45,9 @@ impl<S: Sys> PartitionLog<S> {
             State::Paused | State::Fenced => true,
             State::Serving => {
                 let machine = self.machine.borrow();
-                self.queue.is_running()
+                self.local.has_writer()
                     || machine.acknowledged() < machine.log_end()
-                    || (machine.settings().flush_ms < i64::MAX
-                        && self.writer.unsynced.age_ms(self.sys.recent()).is_some())
+                    || (machine.settings().flush_ms < i64::MAX && self.local.unsynced_age_ms().is_some())
             }
         }
     }
@@ -57,9 +62,7 @@ impl<S: Sys> PartitionLog<S> {
         let flush_ms = self.machine.borrow().settings().flush_ms;
         let is_sync_due = |age_ms| i64::try_from(age_ms).unwrap_or(i64::MAX) >= flush_ms;
         match self.state.get() {
-            State::Serving if self.writer.unsynced.age_ms(self.sys.recent()).is_some_and(is_sync_due) => {
-                self.writer.request_sync()
-            }
+            State::Serving if self.local.unsynced_age_ms().is_some_and(is_sync_due) => self.local.request_sync(),
             State::Paused => self.reopen_if_due(),
             State::Serving | State::Fenced | State::Closed => {}
         }

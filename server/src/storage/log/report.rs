@@ -1,10 +1,13 @@
-//! The state of a log, for metrics.
+//! The state of a log, for metrics and for DescribeProducers.
 
 use corelane_core::base::Offset;
 use corelane_core::partition::Leadership;
+use corelane_core::protocol::messages::describe_producers_response::ProducerState;
 use corelane_core::replication::PartitionKey;
 
 use super::PartitionLog;
+use crate::storage::disk::DiskId;
+use crate::storage::local::UnsyncedReport;
 use crate::sys::Sys;
 
 /// Where the log of a partition stands.
@@ -15,8 +18,7 @@ pub struct PartitionReport {
     pub is_led: bool,
     /// It takes no records.
     pub is_failing: bool,
-    /// The index of its data directory.
-    pub directory: usize,
+    pub directory: DiskId,
     pub log_start: Offset,
     /// The offset behind its last record.
     pub log_end: Offset,
@@ -32,23 +34,14 @@ pub struct PartitionReport {
     pub unsynced: UnsyncedReport,
 }
 
-/// Records that are not on the device, and that a loss of power would take.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct UnsyncedReport {
-    pub bytes: u64,
-    /// Milliseconds since the first of them was written.
-    pub age_ms: u64,
-}
-
 impl<S: Sys> PartitionLog<S> {
-    /// `directory` is the index of the log's data directory.
-    pub(crate) fn report(&self, directory: usize) -> PartitionReport {
+    pub(crate) fn report(&self) -> PartitionReport {
         let machine = self.machine.borrow();
         PartitionReport {
             key: self.key,
             is_led: matches!(machine.leadership(), Leadership::Ours(_)),
             is_failing: self.is_failing(),
-            directory,
+            directory: self.disk(),
             log_start: machine.log_start(),
             log_end: machine.log_end(),
             high_watermark: machine.high_watermark(),
@@ -56,7 +49,24 @@ impl<S: Sys> PartitionLog<S> {
             segments: machine.segments().len(),
             bytes: machine.segments().iter().map(|segment| segment.bytes).sum(),
             pending_appends: self.pending.len(),
-            unsynced: self.writer.unsynced.report(self.sys.now()),
+            unsynced: self.local.unsynced_report(),
         }
     }
+}
+
+/// The producers that a partition knows. They may be millions, so `charge` must grant their bytes first.
+pub(crate) fn producers<S: Sys>(
+    log: &PartitionLog<S>,
+    charge: impl FnOnce(usize) -> bool,
+) -> Option<Vec<ProducerState>> {
+    let machine = log.machine.borrow();
+    let states = machine.producers().iter().map(|(id, entry)| ProducerState {
+        producer_id: id,
+        producer_epoch: i32::from(entry.epoch.0),
+        last_sequence: entry.last_sequence(),
+        last_timestamp: entry.last_timestamp,
+        coordinator_epoch: entry.coordinator_epoch,
+        current_txn_start_offset: entry.transaction_start.unwrap_or(Offset(-1)),
+    });
+    charge(machine.producers().len() * size_of::<ProducerState>()).then(|| states.collect())
 }

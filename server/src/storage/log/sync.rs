@@ -6,12 +6,13 @@ use std::rc::Rc;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::record::AppendError;
 
-use super::{PartitionLog, State};
+use super::PartitionLog;
 use crate::storage::disk::failed_sync;
-use crate::storage::local::{TruncationState, WriteObserver};
+use crate::storage::local::LogObserver;
+use crate::storage::state::State;
 use crate::sys::Sys;
 
-impl<S: Sys> WriteObserver for PartitionLog<S> {
+impl<S: Sys> LogObserver for PartitionLog<S> {
     fn persisted(&self, has_moved: bool) {
         if has_moved {
             self.progressed();
@@ -20,32 +21,35 @@ impl<S: Sys> WriteObserver for PartitionLog<S> {
         self.acknowledge();
     }
 
-    fn sync_failed(&self, error: &io::Error) {
-        self.fence("sync", error);
+    fn device_failed(&self, what: &str, error: &io::Error) {
+        self.fence(what, error);
+    }
+
+    fn start_moved(&self) {
+        self.notify_readers();
+    }
+
+    fn files_replaced(&self) {
+        self.interrupt_readers();
     }
 }
 
 impl<S: Sys> PartitionLog<S> {
-    /// Waits until no append is queued. A busy log may never get there.
-    pub(crate) async fn appends_drained(&self) {
-        self.queue.drained().await;
-    }
-
     /// Syncs the acknowledged records, unless other replicas have them too. Returns false if that fails.
     pub(crate) async fn sync_if_alone(self: &Rc<Self>) -> bool {
         let end = self.machine.borrow().high_watermark();
-        !self.is_alone() || self.writer.sync_below(end).await
+        !self.is_alone() || self.local.sync_below(end).await
     }
 
     /// Waits until this follower may fetch from its log's end, which acknowledges all of the log. The records must be
     /// in the page cache, or on the device if the topic is strict. False if the log is fenced or closed, or a
     /// truncation has failed.
     pub(crate) async fn can_be_continued(self: &Rc<Self>) -> bool {
-        self.queue.drained().await;
-        if self.truncation.get() == TruncationState::Failed {
+        self.local.appends_drained().await;
+        if self.jobs.truncation.has_failed.get() {
             return false;
         }
-        self.writer.wait_for_own_end().await
+        self.local.wait_for_own_end().await
     }
 
     /// Refuses all reads and appends until the broker is started again, because the contents of the device are unknown.
@@ -56,12 +60,19 @@ impl<S: Sys> PartitionLog<S> {
         tracing::error!(partition = %self.name, %error, "{what} failed; the log is fenced");
         self.state.set(State::Fenced);
         let sys = self.sys.clone();
-        let directory = self.files.directory().clone();
+        let directory = self.local.files.directory().clone();
         self.sys.spawn("failed sync", async move { failed_sync::note(&sys, &directory).await });
         self.schedule_housekeeping();
         self.notify_readers();
-        self.writer.unsynced.close_logs();
+        self.local.give_up_syncs();
         let message = format!("{what} of {} failed: {error}", self.name);
         self.pending.refuse_all(&AppendError::new(ErrorCode::KAFKA_STORAGE_ERROR, message));
+    }
+
+    /// Has the ended segments synced, which an upload waits for.
+    pub(crate) fn sync_ended_segments(&self) {
+        if self.state() == State::Serving {
+            self.local.sync_ended_segments();
+        }
     }
 }

@@ -2,11 +2,11 @@
 //!
 //! A leader with an empty log may have lost it, as a sole replica does with its disk. It would use the offsets of the
 //! remote records again. So it serves nobody until it has looked for a remote history, and has
-//! [installed](super::install) it.
+//! installed it.
 //!
 //! Nothing of this is stored. After a crash, the next leader finds the same empty log.
 //!
-//! Any new leader may also have [lost markers](super::lost_markers).
+//! Any new leader may also have [lost markers](super::transactions::doubts).
 
 use std::cell::Cell;
 
@@ -15,8 +15,8 @@ use corelane_core::partition::{Leadership, Partition};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::record::AppendError;
 
-use super::PartitionLog;
-use crate::storage::jobs::LostMarkers;
+use super::transactions::doubts::LostMarkers;
+use super::{LedSince, PartitionLog};
 use crate::sys::Sys;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl Takeover {
     }
 
     /// Must follow each change of the leadership before a reader can see it.
-    pub(in crate::storage) fn note_leadership(&self, log: &Partition) {
+    pub(super) fn note_leadership(&self, log: &Partition) {
         let leads = matches!(log.leadership(), Leadership::Ours(_));
         let is_missing = leads && log.settings().tiering.is_some() && log.log_start() == log.log_end();
         self.history.set(if is_missing { History::Missing } else { History::Known });
@@ -69,11 +69,11 @@ impl<S: Sys> PartitionLog<S> {
     /// Lets the log serve. The caller must [examine its transactions](Self::begin_doubting) before it waits.
     pub(crate) fn end_seeking_history(&self) {
         self.takeover.history.set(History::Known);
-        self.led_since.set((self.sys.now(), self.machine.borrow().log_end()));
+        self.led_since.update(|since| LedSince { at: self.sys.now(), end: self.machine.borrow().log_end(), ..since });
         self.schedule_housekeeping();
     }
 
-    pub(in crate::storage) fn history_awaited(&self) -> AppendError {
+    pub(super) fn history_awaited(&self) -> AppendError {
         let message = format!("the leader of {} is empty, and looks for records in the remote store", self.name);
         AppendError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, message)
     }

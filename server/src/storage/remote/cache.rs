@@ -13,19 +13,19 @@ use corelane_core::remote::read_ahead::{CacheSize, ReadAhead};
 
 use super::RemoteTier;
 use super::memory::{Memory, NodeDownloads, Reservation};
+use super::reader::RemoteReader;
 use super::stream::Stream;
-use crate::storage::log::{PartitionLog, State};
 use crate::sys::Sys;
 use crate::task_sync::{Mutex, Permit, Semaphore, Signal};
 
 /// A stream and its log.
-type Listed<S> = (Rc<Stream>, Weak<PartitionLog<S>>);
+type Listed<S> = (Rc<Stream>, Weak<RemoteReader<S>>);
 
 pub(in crate::storage) struct RemoteCache<S: Sys> {
-    pub(in crate::storage) memory: Rc<Memory>,
+    pub(super) memory: Rc<Memory>,
     streams: RefCell<Vec<Listed<S>>>,
     /// The logs that lack an object.
-    pub(in crate::storage) lacking: RefCell<Vec<Weak<PartitionLog<S>>>>,
+    pub(super) lacking: RefCell<Vec<Weak<RemoteReader<S>>>>,
     memory_queue: Mutex,
     quota_queue: Mutex,
     small_downloads: Rc<Semaphore>,
@@ -38,8 +38,8 @@ impl<S: Sys> RemoteCache<S> {
         Self { memory: Memory::new(size), streams, lacking, memory_queue, quota_queue, small_downloads, tended }
     }
 
-    pub(in crate::storage) fn add(&self, stream: &Rc<Stream>, log: &Rc<PartitionLog<S>>) {
-        self.streams.borrow_mut().push((Rc::clone(stream), Rc::downgrade(log)));
+    pub(in crate::storage) fn add(&self, stream: &Rc<Stream>, reader: &Rc<RemoteReader<S>>) {
+        self.streams.borrow_mut().push((Rc::clone(stream), Rc::downgrade(reader)));
     }
 
     pub(in crate::storage) fn node(&self) -> Arc<NodeDownloads> {
@@ -47,12 +47,12 @@ impl<S: Sys> RemoteCache<S> {
     }
 
     /// The sizes within this shard's own part.
-    pub(in crate::storage) fn read_ahead(&self, stream: &Stream, now: Monotonic) -> ReadAhead {
+    pub(super) fn read_ahead(&self, stream: &Stream, now: Monotonic) -> ReadAhead {
         self.share_of(self.memory.size, stream, now)
     }
 
     /// The sizes with the memory that the node lends for reading ahead.
-    pub(in crate::storage) fn read_far_ahead(&self, stream: &Stream, now: Monotonic) -> ReadAhead {
+    pub(super) fn read_far_ahead(&self, stream: &Stream, now: Monotonic) -> ReadAhead {
         self.share_of(self.memory.size.with_loans(), stream, now)
     }
 
@@ -61,12 +61,12 @@ impl<S: Sys> RemoteCache<S> {
         ReadAhead::new(size, readers, stream.passed_bytes.get(), self.node().quota())
     }
 
-    pub(in crate::storage) async fn permit_small_download(&self) -> Permit {
+    pub(super) async fn permit_small_download(&self) -> Permit {
         self.small_downloads.acquire(self.memory.size.small_downloads).await
     }
 
     /// Waits for the quota, in order of arrival.
-    pub(in crate::storage) async fn await_quota(&self, sys: &S) {
+    pub(super) async fn await_quota(&self, sys: &S) {
         let _guard = self.quota_queue.lock().await;
         while !self.node().is_within_quota(sys.now()) {
             self.tended.next().await;
@@ -88,7 +88,7 @@ impl<S: Sys> RemoteCache<S> {
     }
 
     /// Reserves memory for a reader that waits, if it is there now.
-    pub(in crate::storage) fn reserve_at_once(&self, bytes: u64) -> Option<Reservation> {
+    pub(super) fn reserve_at_once(&self, bytes: u64) -> Option<Reservation> {
         (!self.memory_queue.is_locked()).then(|| self.reserve_over_passed(bytes, self.memory.size.bytes))?
     }
 
@@ -123,7 +123,7 @@ impl<S: Sys> RemoteCache<S> {
 }
 
 /// Closes the stream whose reader has stood still the longest. False if none has for long.
-pub(in crate::storage) fn close_stalled<'a>(streams: impl Iterator<Item = &'a Rc<Stream>>, now: Monotonic) -> bool {
+pub(super) fn close_stalled<'a>(streams: impl Iterator<Item = &'a Rc<Stream>>, now: Monotonic) -> bool {
     let stalled = streams.filter_map(|stream| Some((stream.stalled_since(now)?, stream)));
     stalled.min_by_key(|(since, _)| *since).inspect(|(_, stream)| stream.close()).is_some()
 }
@@ -141,14 +141,14 @@ impl<S: Sys> RemoteTier<S> {
     /// Frees unused records, and wakes the downloads that wait for a time. Called several times a second.
     pub(crate) fn tend_reads(&self, now: Monotonic) {
         let cache = &self.cache;
-        cache.streams.borrow_mut().retain(|(stream, log)| {
-            if log.upgrade().is_none_or(|log| log.state() == State::Closed) {
+        cache.streams.borrow_mut().retain(|(stream, reader)| {
+            if reader.upgrade().is_none_or(|reader| reader.is_closed()) {
                 stream.close();
             }
             stream.expire(now);
             !stream.is_closed()
         });
-        cache.lacking.borrow_mut().retain(|log| log.upgrade().is_some_and(|log| log.still_lacks_object()));
+        cache.lacking.borrow_mut().retain(|reader| reader.upgrade().is_some_and(|reader| reader.still_lacks_object()));
         cache.memory.changed.raise();
         cache.tended.raise();
     }

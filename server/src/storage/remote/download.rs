@@ -22,8 +22,8 @@ use corelane_core::remote::store::{StoreCall, StoreError};
 use super::RemoteTier;
 use super::memory::Reservation;
 use super::objects::{OpenSegment, Part, ReadFailure};
+use super::reader::RemoteReader;
 use super::stream::{Phase, Stream};
-use crate::storage::log::PartitionLog;
 use crate::sys::Sys;
 use crate::task_sync::{Either, Slot, first_of};
 
@@ -49,7 +49,7 @@ struct Opening {
 }
 
 pub(in crate::storage) struct Downloader<S: Sys> {
-    log: Rc<PartitionLog<S>>,
+    reader: Rc<RemoteReader<S>>,
     tier: Rc<RemoteTier<S>>,
     stream: Rc<Stream>,
     /// The segments after the one that is being read.
@@ -60,45 +60,45 @@ pub(in crate::storage) struct Downloader<S: Sys> {
 }
 
 impl<S: Sys> Downloader<S> {
-    pub(in crate::storage) fn new(log: &Rc<PartitionLog<S>>, stream: &Rc<Stream>) -> Self {
-        let tier = Rc::clone(&log.remote_part().tier);
+    pub(in crate::storage) fn new(reader: &Rc<RemoteReader<S>>, stream: &Rc<Stream>) -> Self {
+        let tier = Rc::clone(&reader.tier);
         let (opening, queue, pending) = Default::default();
-        Self { log: Rc::clone(log), tier, stream: Rc::clone(stream), opening, queue, pending }
+        Self { reader: Rc::clone(reader), tier, stream: Rc::clone(stream), opening, queue, pending }
     }
 
     /// Runs until the stream is closed.
     pub(in crate::storage) async fn run(self) {
         // Order: the reader watches the log first.
-        self.log.sys.yield_now().await;
+        self.reader.sys.yield_now().await;
         first_of(self.stream.until(|| self.stream.is_closed()), self.work()).await;
-        self.log.remote_part().reads.streams.borrow_mut().retain(|stream| !stream.is_closed());
-        self.log.notify_remote_readers();
+        self.reader.reads.streams.borrow_mut().retain(|stream| !stream.is_closed());
+        self.reader.notify_readers();
     }
 
     async fn work(&self) {
-        let Self { log, stream, .. } = self;
+        let Self { reader, stream, .. } = self;
         let records = first_of(self.request_ranges(), self.assemble_ranges());
         let (failure, is_awaited) = match first_of(records, self.list_aborts()).await {
             Either::First(Either::First(failure) | Either::Second(failure)) => (failure, stream.is_starving()),
             Either::Second(failure) => (failure, true),
         };
         self.queue.take();
-        Box::pin(log.note_failure(&failure)).await;
+        Box::pin(reader.note_failure(&failure)).await;
         if is_awaited {
-            log.sys.sleep_until(log.sys.now().plus_ms(REMOTE_FAILURE_WAIT_MS)).await;
+            reader.sys.sleep_until(reader.sys.now().plus_ms(REMOTE_FAILURE_WAIT_MS)).await;
         }
         stream.phase.replace(if is_awaited { Phase::Failed(failure, None) } else { Phase::Broken });
-        log.notify_remote_readers();
+        reader.notify_readers();
         std::future::pending().await
     }
 
     async fn request_ranges(&self) -> ReadFailure {
-        let Self { log, stream, .. } = self;
+        let Self { reader, stream, .. } = self;
         let mut from = stream.end();
         loop {
             let is_wanted = || self.is_needed() || stream.passed_bytes.get() > 0;
-            stream.is_at_end.set(!log.machine.borrow().is_remote(from));
-            stream.until(|| is_wanted() && log.machine.borrow().is_remote(from)).await;
+            stream.is_at_end.set(!reader.machine.borrow().is_remote(from));
+            stream.until(|| is_wanted() && reader.machine.borrow().is_remote(from)).await;
             stream.is_at_end.set(false);
             let reading = match self.open(from).await {
                 Ok(reading) => Rc::new(reading),
@@ -127,8 +127,8 @@ impl<S: Sys> Downloader<S> {
     }
 
     async fn find_segment(&self, offset: Offset) -> Result<Readable, ReadFailure> {
-        let readable = Box::pin(self.log.remote_segment(offset)).await?;
-        self.stream.rely_on(readable.end, self.log.machine.borrow().lineage());
+        let readable = Box::pin(self.reader.find_segment(offset)).await?;
+        self.stream.rely_on(readable.end, self.reader.machine.borrow().lineage());
         Ok(readable)
     }
 
@@ -145,7 +145,7 @@ impl<S: Sys> Downloader<S> {
         };
         let segment = match opened {
             Some(segment) => segment,
-            None => self.log.open_remote(readable, from).await?,
+            None => self.reader.open_segment(readable, from).await?,
         };
         let base = segment.readable.segment.start;
         let log_bytes = segment.manifest.log_bytes();
@@ -153,7 +153,7 @@ impl<S: Sys> Downloader<S> {
         if from > base && log_bytes > REMOTE_RANGE_BYTES_MIN {
             let lies_before = |entry: &[u8]| OffsetIndex::new(base, entry).last().is_some_and(|it| it.offset <= from);
             let index = segment.manifest.offset_index();
-            let window = self.log.search_index(&segment, index, OFFSET_ENTRY_BYTES, &lies_before).await?;
+            let window = self.reader.search_index(&segment, index, OFFSET_ENTRY_BYTES, &lies_before).await?;
             let index = OffsetIndex::new(base, &window.entries);
             entry = index.at_or_before(index.walk_start(from));
         }
@@ -164,33 +164,33 @@ impl<S: Sys> Downloader<S> {
     /// Asks for the manifests of the segments after `current`, as far as its reader is read ahead. Small segments would
     /// otherwise cost a round trip each.
     fn open_ahead(&self, current: &Readable) {
-        let Self { log, stream, .. } = self;
-        let ahead_bytes = self.tier.cache.read_ahead(stream, log.sys.now()).ahead_bytes;
-        let history = log.remote_history().unwrap_or_default();
+        let Self { reader, stream, .. } = self;
+        let ahead_bytes = self.tier.cache.read_ahead(stream, reader.sys.now()).ahead_bytes;
+        let history = reader.history().unwrap_or_default();
         let mut opening = self.opening.borrow_mut();
         while opening.len() < REMOTE_RANGES_MAX
             && current.segment.bytes + opening.iter().map(|it| it.readable.segment.bytes).sum::<u64>() < ahead_bytes
         {
             let from = opening.back().map_or(current.end, |last| last.readable.end);
-            let next = history.find(from, log.machine.borrow().lineage());
-            let Some(readable) = next.filter(|_| log.machine.borrow().is_remote(from)) else { return };
+            let next = history.find(from, reader.machine.borrow().lineage());
+            let Some(readable) = next.filter(|_| reader.machine.borrow().is_remote(from)) else { return };
             let answer = Rc::new(Slot::default());
             opening.push_back(Opening { readable: readable.clone(), answer: Rc::clone(&answer) });
-            let owner = Rc::clone(log);
-            log.sys.spawn("remote manifest", async move { answer.fill(owner.open_remote(readable, from).await) });
+            let owner = Rc::clone(reader);
+            reader.sys.spawn("remote manifest", async move { answer.fill(owner.open_segment(readable, from).await) });
         }
     }
 
     /// Waits until the range at `position` is wanted, and has memory and quota. `None` if the rest of the segment is
     /// not part of the log.
     async fn admit(&self, reading: &Reading, position: u64) -> Option<(StoredRange, Reservation)> {
-        let Self { log, stream, tier, .. } = self;
+        let Self { reader, stream, tier, .. } = self;
         let manifest = &reading.segment.manifest;
         let memory_bytes = |range: &StoredRange| {
             length(&range.original) + if manifest.is_compressed() { length(&range.stored) } else { 0 }
         };
         while !self.is_needed() && !reading.assembler.borrow().is_done() {
-            let now = log.sys.now();
+            let now = reader.sys.now();
             let own = tier.cache.read_ahead(stream, now);
             let far = tier.cache.read_far_ahead(stream, now);
             let (count, bytes) = self.pending.get();
@@ -209,11 +209,11 @@ impl<S: Sys> Downloader<S> {
         if reading.assembler.borrow().is_done() {
             return None;
         }
-        first_of(stream.until(|| stream.is_searched.get()), tier.cache.await_quota(&log.sys)).await;
-        let range_bytes = tier.cache.read_ahead(stream, log.sys.now()).range_bytes;
+        first_of(stream.until(|| stream.is_searched.get()), tier.cache.await_quota(&reader.sys)).await;
+        let range_bytes = tier.cache.read_ahead(stream, reader.sys.now()).range_bytes;
         let next = || manifest.locate(reading.assembler.borrow().next_range(range_bytes));
         let range = next();
-        tier.cache.node().charge_quota(length(&range.stored), log.sys.now());
+        tier.cache.node().charge_quota(length(&range.stored), reader.sys.now());
         if let Some(memory) = tier.cache.reserve_at_once(memory_bytes(&range)) {
             return Some((range, memory));
         }
@@ -221,7 +221,7 @@ impl<S: Sys> Downloader<S> {
         reading.assembler.borrow_mut().drop_carry();
         reading.carried.replace(tier.cache.memory.nothing());
         let range = next();
-        let memory = tier.cache.reserve(&log.sys, memory_bytes(&range)).await;
+        let memory = tier.cache.reserve(&reader.sys, memory_bytes(&range)).await;
         Some((range, memory))
     }
 
@@ -234,8 +234,8 @@ impl<S: Sys> Downloader<S> {
         self.queue.borrow_mut().push_back(Download { reading: Rc::clone(reading), range, answer: Rc::clone(&answer) });
         self.stream.changed.raise();
         let tier = Rc::clone(&self.tier);
-        let topic = self.log.topic.clone();
-        self.log.sys.spawn("remote range", async move {
+        let topic = self.reader.topic.clone();
+        self.reader.sys.spawn("remote range", async move {
             tier.counters.count(&topic, |totals| totals.fetch_requests += 1);
             let result = if bytes_max == 0 { Ok(Bytes::new()) } else { tier.call(call).await };
             if result.is_ok() {
@@ -259,7 +259,7 @@ impl<S: Sys> Downloader<S> {
     }
 
     async fn assemble(&self, Download { reading, range, answer }: Download) -> Result<(), ReadFailure> {
-        let Self { log, stream, .. } = self;
+        let Self { reader, stream, .. } = self;
         let mut assembler = reading.assembler.borrow().clone();
         if assembler.is_done() {
             return Ok(());
@@ -273,21 +273,21 @@ impl<S: Sys> Downloader<S> {
             Err(error) => ((None, Err(error)), assembler),
         };
         let ((run, result), assembler) = if is_small {
-            log.sys.pace().await;
+            reader.sys.pace().await;
             verify()
         } else {
-            log.sys.spawn_blocking(verify).await
+            reader.sys.spawn_blocking(verify).await
         };
         memory.merge(reading.carried.replace(self.tier.cache.memory.nothing()));
         reading.carried.replace(memory.split_off(assembler.carried_bytes()));
         reading.assembler.replace(assembler);
         if let Some(run) = run {
-            log.note_found(Part::Log, run.offsets.clone());
+            reader.note_found(Part::Log, run.offsets.clone());
             let is_awaited = stream.is_starving();
             let memory = memory.split_off(run.batches().len() as u64);
-            stream.push(run, memory, log.sys.now());
+            stream.push(run, memory, reader.sys.now());
             if is_awaited {
-                log.notify_remote_readers();
+                reader.notify_readers();
             }
         }
         result.map_err(|error| ReadFailure::corrupt(&reading.segment.keys.log, &error, Part::Log, stream.end()))
@@ -296,7 +296,7 @@ impl<S: Sys> Downloader<S> {
     /// The offset from which remote indexes must be read for a reader of committed data, if any must.
     fn next_abort_offset(&self) -> Option<Offset> {
         let aborts = self.stream.aborts.borrow();
-        let machine = self.log.machine.borrow();
+        let machine = self.reader.machine.borrow();
         let from = aborts.scanned_to().max(machine.log_start());
         (!aborts.is_complete_to(self.stream.aborts_wanted_to.get()) && from < machine.local_start()).then_some(from)
     }
@@ -309,22 +309,22 @@ impl<S: Sys> Downloader<S> {
                 return failure;
             }
             self.note_aborts();
-            self.log.sys.pace_small_step().await;
+            self.reader.sys.pace_small_step().await;
         }
     }
 
     async fn list_aborts_of_segment(&self, from: Offset) -> Result<(), ReadFailure> {
-        let Self { log, stream, .. } = self;
+        let Self { reader, stream, .. } = self;
         let readable = self.find_segment(from).await?;
         let end = readable.end;
         if !readable.segment.has_no_aborts {
-            let segment = log.open_remote(readable, from).await?;
+            let segment = reader.open_segment(readable, from).await?;
             let index = segment.manifest.transaction_index();
             let mut window = if from > segment.readable.segment.start {
                 let lies_before = |entry: &[u8]| parse(entry).next().is_some_and(|it| it.last_offset < from);
-                log.search_index(&segment, index, ABORTED_BYTES, &lies_before).await?
+                reader.search_index(&segment, index, ABORTED_BYTES, &lies_before).await?
             } else {
-                log.read_window(&segment, index, ABORTED_BYTES).await?
+                reader.read_window(&segment, index, ABORTED_BYTES).await?
             };
             loop {
                 let added = stream.aborts.borrow_mut().add(&std::mem::take(&mut window.entries), end);
@@ -334,7 +334,7 @@ impl<S: Sys> Downloader<S> {
                 }
                 self.note_aborts();
                 stream.until(|| self.next_abort_offset().is_some()).await;
-                window = log.read_window(&segment, window.rest, ABORTED_BYTES).await?;
+                window = reader.read_window(&segment, window.rest, ABORTED_BYTES).await?;
             }
         }
         stream.aborts.borrow_mut().skip_to(end);
@@ -343,8 +343,8 @@ impl<S: Sys> Downloader<S> {
 
     fn note_aborts(&self) {
         self.stream.charge_aborts();
-        if self.next_abort_offset().is_none() && self.stream.end_wait_for_aborts(self.log.sys.recent()) {
-            self.log.notify_remote_readers();
+        if self.next_abort_offset().is_none() && self.stream.end_wait_for_aborts(self.reader.sys.recent()) {
+            self.reader.notify_readers();
         }
     }
 }

@@ -2,7 +2,6 @@
 //! store while it holds a lock or has other partitions.
 
 use std::cell::{Cell, RefCell};
-use std::io;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
@@ -18,15 +17,15 @@ use corelane_core::remote::run::Selection;
 use super::cache::close_stalled;
 use super::download::Downloader;
 use super::objects::{Part, ReadFailure};
+use super::reader::RemoteReader;
 use super::stream::{Phase, SharedRun, Stream};
-use crate::storage::log::PartitionLog;
 use crate::sys::{Class, Sys};
 use crate::task_sync::{Either, LocalBoxFuture, Signal, first_of};
 
 /// The reads of one log's remote records.
 #[derive(Default)]
 pub(in crate::storage) struct LogReads {
-    pub(in crate::storage) streams: RefCell<Vec<Rc<Stream>>>,
+    pub(super) streams: RefCell<Vec<Rc<Stream>>>,
     /// The part that the health report names as missing, and the offset that needs it.
     pub(in crate::storage) missing: Cell<Option<(Part, Offset)>>,
     /// Counts the events after which a lookup that had to wait is worth repeating.
@@ -37,20 +36,19 @@ pub(in crate::storage) struct LogReads {
 /// Selects remote records.
 #[derive(Clone, Copy)]
 pub(crate) struct RemoteQuery {
-    /// It is remote.
+    /// The first offset to read. It lies below the local log start.
     pub(crate) offset: Offset,
     /// The first offset that the reader may not see.
     pub(crate) end: Offset,
     /// The first batch is taken whatever its size.
     pub(crate) bytes_max: u64,
-    /// Set for a reader of committed data: the longest list of aborted transactions that it takes.
-    pub(crate) aborted_max: Option<usize>,
+    /// The reader needs the aborted transactions.
+    pub(crate) committed_only: bool,
 }
 
 /// The result of a lookup.
 pub(crate) enum Lookup {
-    /// The list is `None` if it is too long.
-    Found(RemoteRecords, Option<Vec<AbortedTransaction>>),
+    Found(RemoteRecords, RemoteAborts),
     /// Compaction has removed the rest of the remote records.
     Local,
     /// The reader may not see the next batch yet.
@@ -58,6 +56,15 @@ pub(crate) enum Lookup {
     /// The log's remote readers are notified when it is worth asking again.
     Pending,
     Failed(ReadFailure),
+}
+
+/// The aborted transactions among remote records.
+#[derive(Default)]
+pub(in crate::storage) struct RemoteAborts {
+    /// Those whose markers are remote too.
+    pub(in crate::storage) listed: Vec<AbortedTransaction>,
+    /// The offsets for which the local transaction indexes may list more.
+    pub(in crate::storage) local_search: Option<Range<Offset>>,
 }
 
 /// Whole batches in the cache. This does not keep them there, so a consumer that pauses pins no memory.
@@ -87,73 +94,59 @@ impl RemoteRecords {
     }
 }
 
-impl<S: Sys> PartitionLog<S> {
-    /// Looks up records for a consumer. The caller holds the segment lock, because local indexes may list their aborted
-    /// transactions. The query's offset advances past the end of a segment that compaction has removed.
-    pub(in crate::storage) fn find_remote<'a>(
-        self: &'a Rc<Self>,
-        query: &'a mut RemoteQuery,
-    ) -> LocalBoxFuture<'a, io::Result<Lookup>> {
-        Box::pin(async move {
-            let (stream, run, first) = loop {
-                if query.offset >= query.end {
-                    return Ok(Lookup::Hidden);
-                }
-                if !self.machine.borrow().is_remote(query.offset) {
-                    return Ok(Lookup::Local);
-                }
-                let (stream, run) = match self.cached_run(query.offset, false) {
-                    Ok(found) => found,
-                    Err(lookup) => return Ok(lookup),
-                };
-                match run.batch_from(query.offset) {
-                    Some(first) => break (stream, run, first),
-                    None => query.offset = run.offsets.end,
-                }
-            };
-            let RemoteQuery { offset, end, bytes_max, aborted_max } = *query;
-            if first.last_offset >= end {
-                return Ok(Lookup::Hidden);
+impl<S: Sys> RemoteReader<S> {
+    /// Looks up records for a consumer. The query's offset advances past the end of a segment that compaction has
+    /// removed.
+    #[inline(never)]
+    pub(in crate::storage) fn find(self: &Rc<Self>, query: &mut RemoteQuery) -> Lookup {
+        let (stream, run, first) = loop {
+            if query.offset >= query.end {
+                return Lookup::Hidden;
             }
-            let records = RemoteRecords { run: Arc::downgrade(&run), selection: run.select(first, end, bytes_max) };
-            let Some(count_max) = aborted_max.filter(|_| run.has_transactions) else {
-                return Ok(Lookup::Found(records, Some(Vec::new())));
-            };
-            drop(run);
-            match self.aborted_among(&stream, offset..records.selection.end, count_max).await? {
-                Ok(aborted) => Ok(Lookup::Found(records, aborted)),
-                Err(lookup) => Ok(lookup),
+            if !self.machine.borrow().is_remote(query.offset) {
+                return Lookup::Local;
             }
-        })
+            let (stream, run) = match self.cached_run(query.offset, false) {
+                Ok(found) => found,
+                Err(lookup) => return lookup,
+            };
+            match run.batch_from(query.offset) {
+                Some(first) => break (stream, run, first),
+                None => query.offset = run.offsets.end,
+            }
+        };
+        if first.last_offset >= query.end {
+            return Lookup::Hidden;
+        }
+        let selection = run.select(first, query.end, query.bytes_max);
+        let records = RemoteRecords { run: Arc::downgrade(&run), selection };
+        if !query.committed_only || !run.has_transactions {
+            return Lookup::Found(records, RemoteAborts::default());
+        }
+        drop(run);
+        match self.aborts_among(&stream, query.offset..records.selection.end) {
+            Some(aborts) => Lookup::Found(records, aborts),
+            None => self.wait_for(&stream, query.offset, false),
+        }
     }
 
-    async fn aborted_among(
-        self: &Rc<Self>,
-        stream: &Stream,
-        Range { start, end }: Range<Offset>,
-        count_max: usize,
-    ) -> io::Result<Result<Option<Vec<AbortedTransaction>>, Lookup>> {
+    /// `None` until the stream has downloaded the indexes that may list them.
+    fn aborts_among(&self, stream: &Stream, Range { start, end }: Range<Offset>) -> Option<RemoteAborts> {
         stream.aborts_wanted_to.set(stream.end());
         stream.changed.raise();
-        let (mut aborted, rest) = {
-            let list = stream.aborts.borrow();
-            (list.within(start, end), (!list.is_complete_to(end)).then_some(list.scanned_to()))
-        };
-        if let Some(from) = rest {
-            if from < self.machine.borrow().local_start() {
-                stream.awaits_aborts.set(true);
-                return Ok(Err(self.wait_for(stream, start, false)));
-            }
-            let Some(local) = self.aborted_up_to(Offset(0), from, end, count_max).await? else { return Ok(Ok(None)) };
-            aborted.extend(local);
+        let list = stream.aborts.borrow();
+        let unscanned = (!list.is_complete_to(end)).then(|| list.scanned_to()..end);
+        if unscanned.as_ref().is_some_and(|rest| rest.start < self.machine.borrow().local_start()) {
+            stream.awaits_aborts.set(true);
+            return None;
         }
-        Ok(Ok((aborted.len() <= count_max).then_some(aborted)))
+        Some(RemoteAborts { listed: list.within(start, end), local_search: unscanned })
     }
 
     /// The run that has a remote offset. The error is [`Lookup::Pending`] or [`Lookup::Failed`].
     fn cached_run(self: &Rc<Self>, offset: Offset, is_search: bool) -> Result<(Rc<Stream>, Arc<SharedRun>), Lookup> {
         let best = {
-            let streams = self.remote_part().reads.streams.borrow();
+            let streams = self.reads.streams.borrow();
             let machine = self.machine.borrow();
             streams.iter().filter(|stream| !stream.fits(machine.lineage())).for_each(|stream| stream.close());
             let ranked = streams.iter().rev().filter_map(|stream| Some((stream.rank(offset)?, stream)));
@@ -186,14 +179,13 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     fn start_stream(self: &Rc<Self>, offset: Offset, is_search: bool) -> Lookup {
-        let remote = self.remote_part();
         let now = self.sys.recent();
-        let open = remote.reads.streams.borrow().iter().filter(|stream| !stream.is_closed()).count();
-        if open < REMOTE_STREAMS_OF_A_LOG_MAX || close_stalled(remote.reads.streams.borrow().iter(), now) {
-            let stream = Stream::new(&remote.tier.cache.memory, offset, now);
+        let open = self.reads.streams.borrow().iter().filter(|stream| !stream.is_closed()).count();
+        if open < REMOTE_STREAMS_OF_A_LOG_MAX || close_stalled(self.reads.streams.borrow().iter(), now) {
+            let stream = Stream::new(&self.tier.cache.memory, offset, now);
             stream.is_searched.set(is_search);
-            remote.reads.streams.borrow_mut().push(Rc::clone(&stream));
-            remote.tier.cache.add(&stream, self);
+            self.reads.streams.borrow_mut().push(Rc::clone(&stream));
+            self.tier.cache.add(&stream, self);
             let task: LocalBoxFuture<'static, ()> = Box::pin(Downloader::new(self, &stream).run());
             self.sys.spawn_as(Class::Heavy, "remote reads", task);
         }
@@ -202,7 +194,7 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Waits for the batches from a remote offset on, and returns them with the offset behind them. They are a part of
     /// the cache. The caller holds no lock, and drops the future when it has waited enough.
-    pub(in crate::storage) fn await_remote(
+    pub(super) fn await_batches(
         self: &Rc<Self>,
         offset: Offset,
         is_search: bool,
@@ -218,41 +210,43 @@ impl<S: Sys> PartitionLog<S> {
                         return Ok((from.map_or_else(Bytes::new, |from| run.batches().slice(from..)), run.offsets.end));
                     }
                     Err(Lookup::Failed(failure)) => return Err(failure),
-                    Err(_) => self.remote_part().reads.changed.next().await,
+                    Err(_) => self.reads.changed.next().await,
                 }
             }
         })
     }
 
     /// A copy of whole batches from a remote offset on, at least one unless compaction has removed them.
-    pub(crate) async fn read_remote(
+    pub(crate) async fn read(
         self: &Rc<Self>,
         offset: Offset,
         bytes_max: usize,
         deadline: Monotonic,
     ) -> Result<Bytes, ReadFailure> {
-        match first_of(self.await_remote(offset, false), self.sys.sleep_until(deadline)).await {
+        match first_of(self.await_batches(offset, false), self.sys.sleep_until(deadline)).await {
             Either::First(found) => Ok(copy_whole_batches(&found?.0, bytes_max)),
             Either::Second(()) => Err(ReadFailure::passing("the records are being downloaded")),
         }
     }
 
     /// The largest timestamp of the segment that has a remote offset, if that is known without a download.
-    pub(crate) fn remote_time(&self, offset: Offset) -> Option<Timestamp> {
-        let readable = self.remote_history()?.find(offset, self.machine.borrow().lineage())?;
+    pub(crate) fn max_timestamp(&self, offset: Offset) -> Option<Timestamp> {
+        let readable = self.history()?.find(offset, self.machine.borrow().lineage())?;
         Some(readable.segment.max_timestamp).filter(|time| *time >= Timestamp(0))
     }
 
     /// Changes whenever the remote readers are notified.
-    pub(crate) fn remote_changes(&self) -> u64 {
-        self.remote.as_ref().map_or(0, |remote| remote.reads.changes.get())
+    pub(crate) fn changes(&self) -> u64 {
+        self.reads.changes.get()
     }
 
-    pub(in crate::storage) fn notify_remote_readers(&self) {
-        let reads = &self.remote_part().reads;
+    pub(in crate::storage) fn notify_readers(&self) {
+        let reads = &self.reads;
         reads.changes.update(|changes| changes + 1);
         reads.changed.raise();
-        self.fire_remote_watches();
+        if let Some(log) = self.observer.upgrade() {
+            log.download_ended();
+        }
     }
 }
 

@@ -25,7 +25,7 @@ pub(crate) struct NodeDownloads {
 }
 
 impl NodeDownloads {
-    pub(in crate::storage) fn set_quota(&self, bytes_per_second: Option<u64>) {
+    pub(super) fn set_quota(&self, bytes_per_second: Option<u64>) {
         let rate = bytes_per_second.map_or(0, |rate| rate.max(1));
         if self.bytes_per_second.load(Relaxed) != rate {
             self.bytes_per_second.store(rate, Relaxed);
@@ -33,15 +33,15 @@ impl NodeDownloads {
         }
     }
 
-    pub(in crate::storage) fn quota(&self) -> Option<u64> {
+    pub(super) fn quota(&self) -> Option<u64> {
         Some(self.bytes_per_second.load(Relaxed)).filter(|rate| *rate > 0)
     }
 
-    pub(in crate::storage) fn is_within_quota(&self, now: Monotonic) -> bool {
+    pub(super) fn is_within_quota(&self, now: Monotonic) -> bool {
         self.paid_until_ns.load(Relaxed) <= now.0
     }
 
-    pub(in crate::storage) fn charge_quota(&self, bytes: u64, now: Monotonic) {
+    pub(super) fn charge_quota(&self, bytes: u64, now: Monotonic) {
         let Some(rate) = self.quota() else { return };
         self.paid_until_ns.fetch_max(now.0.saturating_sub(REMOTE_QUOTA_BURST_MS * 1_000_000), Relaxed);
         self.paid_until_ns.fetch_add(bytes.saturating_mul(1_000_000_000) / rate, Relaxed);
@@ -58,11 +58,11 @@ impl NodeDownloads {
 
 /// The accounts of one shard's cache.
 pub(in crate::storage) struct Memory {
-    pub(in crate::storage) size: CacheSize,
+    pub(super) size: CacheSize,
     pub(in crate::storage) node: RefCell<Arc<NodeDownloads>>,
     reserved_bytes: Cell<u64>,
     /// Lists of aborted transactions. They never wait, and leave less for records.
-    pub(in crate::storage) list_bytes: Cell<u64>,
+    pub(super) list_bytes: Cell<u64>,
     /// Memory may have become free or evictable.
     pub(in crate::storage) changed: Signal,
 }
@@ -73,7 +73,7 @@ impl Memory {
         Rc::new(Self { size, node, reserved_bytes, list_bytes, changed })
     }
 
-    pub(in crate::storage) fn used_bytes(&self) -> u64 {
+    pub(super) fn used_bytes(&self) -> u64 {
         self.reserved_bytes.get() + self.list_bytes.get()
     }
 
@@ -93,14 +93,14 @@ impl Memory {
     }
 
     /// Borrows for reading ahead, unless a reader of any shard waits for the overdraft.
-    pub(in crate::storage) fn borrow_ahead(self: &Rc<Self>, bytes: u64) -> Option<Reservation> {
+    pub(super) fn borrow_ahead(self: &Rc<Self>, bytes: u64) -> Option<Reservation> {
         let add = |lent: u64| Some(lent + bytes).filter(|lent| *lent <= self.size.ahead_loan_bytes());
         let node = self.node.borrow();
         let is_given = !self.is_overdraft_wanted() && node.borrowed_bytes.fetch_update(Relaxed, Relaxed, add).is_ok();
         is_given.then(|| self.take(0, bytes))
     }
 
-    pub(in crate::storage) fn is_overdraft_wanted(&self) -> bool {
+    pub(super) fn is_overdraft_wanted(&self) -> bool {
         self.node.borrow().is_overdraft_wanted.load(Relaxed)
     }
 
@@ -122,17 +122,17 @@ pub(in crate::storage) struct Reservation {
 }
 
 impl Reservation {
-    pub(in crate::storage) fn is_borrowed(&self) -> bool {
+    pub(super) fn is_borrowed(&self) -> bool {
         self.borrowed > 0
     }
 
-    pub(in crate::storage) fn merge(&mut self, mut other: Self) {
+    pub(super) fn merge(&mut self, mut other: Self) {
         self.own += std::mem::take(&mut other.own);
         self.borrowed += std::mem::take(&mut other.borrowed);
     }
 
     /// Moves up to `bytes` to a new reservation, the borrowed ones last.
-    pub(in crate::storage) fn split_off(&mut self, bytes: u64) -> Self {
+    pub(super) fn split_off(&mut self, bytes: u64) -> Self {
         let own = self.own.min(bytes);
         let borrowed = self.borrowed.min(bytes - own);
         self.own -= own;

@@ -1,4 +1,5 @@
-//! The remote part of a tiered log: its history, and the objects of its segments.
+//! The remote store. A [`RemoteTier`] calls it for one shard, and a [`RemoteReader`] reads the remote records of one
+//! log. This layer changes no log, and knows none of its files.
 
 mod cache;
 mod download;
@@ -7,9 +8,11 @@ mod memory;
 mod objects;
 mod offsets;
 mod read_back;
+mod reader;
+mod state_download;
 mod stream;
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::OnceCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -26,16 +29,16 @@ use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
 use corelane_core::replication::PartitionKey;
 
 use self::cache::RemoteCache;
-use self::lookup::LogReads;
 pub(crate) use self::lookup::RemoteRecords;
-pub(super) use self::lookup::{Lookup, RemoteQuery};
-pub(crate) use self::memory::NodeDownloads;
+pub(super) use self::lookup::{Lookup, RemoteAborts, RemoteQuery};
+pub(super) use self::memory::NodeDownloads;
 pub(super) use self::offsets::Searched;
+pub(super) use self::reader::{RemoteObserver, RemoteReader};
+pub(crate) use self::state_download::InstallError;
+pub(super) use self::state_download::RemoteState;
 use crate::counters::remote::{RemoteCounters, note_attempt};
-use crate::storage::jobs::DeletionRequest;
-use crate::storage::log::PartitionLog;
 use crate::sys::Sys;
-use crate::task_sync::{LocalBoxFuture, Mutex, Semaphore};
+use crate::task_sync::{LocalBoxFuture, Semaphore};
 
 /// How new a partition's history must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +78,7 @@ pub(crate) struct RemoteTier<S: Sys> {
     /// Likewise.
     pub(crate) check_store: OnceCell<CheckStore>,
     cache: RemoteCache<S>,
-    pub(in crate::storage) installs: Rc<Semaphore>,
+    pub(super) installs: Rc<Semaphore>,
 }
 
 impl<S: Sys> RemoteTier<S> {
@@ -174,64 +177,12 @@ impl<S: Sys> RemoteTier<S> {
         let call = StoreCall::Get { key: keys.indexes.clone(), range: None, bytes_max: REMOTE_INDEXES_BYTES_MAX };
         manifest.split_indexes(&self.call(call).await?).map_err(|error| damaged(&keys.indexes, &error))
     }
+
+    pub(crate) fn keys(&self, topic: &str, partition: PartitionKey, segment: &RemoteSegment) -> ObjectKeys {
+        ObjectKeys::of(&self.store.key_prefix, topic, partition, segment)
+    }
 }
 
 pub(crate) fn damaged(key: &str, error: &InvalidObject) -> StoreError {
     StoreError::new(StoreFault::Damaged, format!("the object {key} is corrupt: {error}"))
-}
-
-/// The remote state of one log.
-pub(crate) struct RemoteLog<S: Sys> {
-    pub(crate) tier: Rc<RemoteTier<S>>,
-    /// `None` until the metadata topic has been read.
-    history: RefCell<Option<RemoteHistory>>,
-    reads: LogReads,
-    pub(in crate::storage) deletion: DeletionRequest,
-    /// An upload holds it from its last look at the log start until its copy is recorded as finished.
-    pub(crate) finishing: Mutex,
-}
-
-impl<S: Sys> RemoteLog<S> {
-    pub(in crate::storage) fn new(tier: Rc<RemoteTier<S>>, deletion: DeletionRequest) -> Box<Self> {
-        Box::new(Self {
-            tier,
-            history: RefCell::default(),
-            reads: LogReads::default(),
-            deletion,
-            finishing: Mutex::default(),
-        })
-    }
-}
-
-impl<S: Sys> PartitionLog<S> {
-    /// The remote segments as last loaded.
-    pub(crate) fn remote_history(&self) -> Option<RemoteHistory> {
-        self.remote.as_ref()?.history.borrow().clone()
-    }
-
-    /// Loads the remote segments from the metadata topic.
-    pub(crate) async fn load_remote_history(&self, freshness: Freshness) -> HistoryResult {
-        Ok(self.note_remote_history(self.ask_for_history(freshness).await?))
-    }
-
-    /// The same, but the log does not keep them.
-    async fn ask_for_history(&self, freshness: Freshness) -> HistoryResult {
-        let load = self.remote.as_ref().and_then(|remote| remote.tier.load_history.get());
-        let load = load.ok_or_else(|| MetadataUnavailable("tiered storage is off on this broker".to_owned()))?;
-        load(self.key, freshness).await
-    }
-
-    /// Keeps `history` unless a newer one has overtaken it. Returns the one that is kept.
-    pub(crate) fn note_remote_history(&self, history: RemoteHistory) -> RemoteHistory {
-        let Some(remote) = &self.remote else { return history };
-        let mut known = remote.history.borrow_mut();
-        let newest = known.take().filter(|known| known.version() > history.version()).unwrap_or(history);
-        known.insert(newest).clone()
-    }
-}
-
-impl<S: Sys> RemoteTier<S> {
-    pub(crate) fn keys(&self, topic: &str, partition: PartitionKey, segment: &RemoteSegment) -> ObjectKeys {
-        ObjectKeys::of(&self.store.key_prefix, topic, partition, segment)
-    }
 }

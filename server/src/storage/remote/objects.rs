@@ -12,8 +12,8 @@ use corelane_core::remote::manifest::{InvalidObject, Manifest};
 use corelane_core::remote::objects::ObjectKeys;
 use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
 
-use super::{Freshness, RemoteLog, damaged};
-use crate::storage::log::PartitionLog;
+use super::reader::RemoteReader;
+use super::{Freshness, damaged};
 use crate::sys::Sys;
 use crate::task_sync::LocalBoxFuture;
 
@@ -42,16 +42,16 @@ impl ReadFailure {
         self.missing.is_some()
     }
 
-    pub(in crate::storage) fn passing(message: impl Into<String>) -> Self {
+    pub(super) fn passing(message: impl Into<String>) -> Self {
         Self { message: message.into(), missing: None }
     }
 
-    pub(in crate::storage) fn of_store(error: StoreError, part: Part, offset: Offset) -> Self {
+    pub(super) fn of_store(error: StoreError, part: Part, offset: Offset) -> Self {
         let is_missing = matches!(error.fault, StoreFault::NotFound | StoreFault::Damaged);
         Self { message: error.message, missing: is_missing.then_some((part, offset)) }
     }
 
-    pub(in crate::storage) fn corrupt(key: &str, error: &InvalidObject, part: Part, offset: Offset) -> Self {
+    pub(super) fn corrupt(key: &str, error: &InvalidObject, part: Part, offset: Offset) -> Self {
         Self::of_store(damaged(key, error), part, offset)
     }
 }
@@ -72,21 +72,16 @@ pub(in crate::storage) struct Window {
     pub(in crate::storage) rest: Range<u64>,
 }
 
-impl<S: Sys> PartitionLog<S> {
-    /// Only for a log that has remote records.
-    pub(crate) fn remote_part(&self) -> &RemoteLog<S> {
-        self.remote.as_ref().expect("a tiered log is opened only on a broker with tiered storage")
-    }
-
+impl<S: Sys> RemoteReader<S> {
     /// The segment that has the record at `offset`.
-    pub(in crate::storage) async fn remote_segment(self: &Rc<Self>, offset: Offset) -> Result<Readable, ReadFailure> {
+    pub(super) async fn find_segment(self: &Rc<Self>, offset: Offset) -> Result<Readable, ReadFailure> {
         let find = |history: RemoteHistory| history.find(offset, self.machine.borrow().lineage());
-        let mut found = self.remote_history().and_then(find);
+        let mut found = self.history().and_then(find);
         if found.is_none() {
             found = self.ask_for_history(Freshness::Uncommitted).await.ok().and_then(find);
         }
         if found.is_none() {
-            let history = self.load_remote_history(Freshness::Current).await;
+            let history = self.load_history(Freshness::Current).await;
             found = find(history.map_err(|error| ReadFailure::passing(error.0))?);
         }
         // The copies go when tiering ends, also while this replica is out of sync. Nothing is lost then.
@@ -101,13 +96,13 @@ impl<S: Sys> PartitionLog<S> {
         Ok(readable)
     }
 
-    pub(in crate::storage) fn open_remote(
+    pub(super) fn open_segment(
         &self,
         readable: Readable,
         from: Offset,
     ) -> LocalBoxFuture<'_, Result<OpenSegment, ReadFailure>> {
         Box::pin(async move {
-            let tier = &self.remote_part().tier;
+            let tier = &self.tier;
             let keys = tier.keys(&self.topic, self.key, &readable.segment);
             let _permit = tier.cache.permit_small_download().await;
             let manifest = tier.manifest(&keys).await.map_err(|it| ReadFailure::of_store(it, Part::Manifest, from))?;
@@ -117,7 +112,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Reads the first entries of a part of an index.
-    pub(in crate::storage) fn read_window<'a>(
+    pub(super) fn read_window<'a>(
         &'a self,
         segment: &'a OpenSegment,
         index: Range<u64>,
@@ -129,7 +124,7 @@ impl<S: Sys> PartitionLog<S> {
             if bytes == 0 {
                 return Ok(Window { entries: Bytes::new(), rest: index.end..index.end });
             }
-            let tier = &self.remote_part().tier;
+            let tier = &self.tier;
             let _permit = tier.cache.permit_small_download().await;
             let range = index.start..index.start + bytes;
             let rest = range.end..index.end;
@@ -142,7 +137,7 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Reads the entries around the point in an index where `lies_before` becomes false, including the last entry
     /// before it. A large index takes a few downloads, and no more memory than a small one.
-    pub(in crate::storage) fn search_index<'a>(
+    pub(super) fn search_index<'a>(
         &'a self,
         segment: &'a OpenSegment,
         index: Range<u64>,
@@ -172,47 +167,45 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Counts a failed read, and reports a missing object.
-    pub(in crate::storage) async fn note_failure(self: &Rc<Self>, failure: &ReadFailure) {
-        let remote = self.remote_part();
-        remote.tier.counters.count(&self.topic, |totals| totals.fetch_errors += 1);
+    pub(super) async fn note_failure(self: &Rc<Self>, failure: &ReadFailure) {
+        self.tier.counters.count(&self.topic, |totals| totals.fetch_errors += 1);
         let Some((part, offset)) = failure.missing else { return };
         if part != Part::Record {
             // The leader may have deleted the segment since the history was loaded.
-            let id = || Some(self.remote_history()?.find(offset, self.machine.borrow().lineage())?.segment.id);
+            let id = || Some(self.history()?.find(offset, self.machine.borrow().lineage())?.segment.id);
             let tried = id();
-            if self.load_remote_history(Freshness::Current).await.is_ok() && id() != tried {
+            if self.load_history(Freshness::Current).await.is_ok() && id() != tried {
                 return;
             }
         }
         if !self.machine.borrow().is_remote(offset) {
             return;
         }
-        if remote.reads.missing.replace(failure.missing).is_none() {
-            let mut lacking = remote.tier.cache.lacking.borrow_mut();
-            lacking.retain(|log| !std::ptr::eq(log.as_ptr(), Rc::as_ptr(self)));
+        if self.reads.missing.replace(failure.missing).is_none() {
+            let mut lacking = self.tier.cache.lacking.borrow_mut();
+            lacking.retain(|reader| !std::ptr::eq(reader.as_ptr(), Rc::as_ptr(self)));
             lacking.push(Rc::downgrade(self));
             tracing::error!(
                 partition = %self.name, %offset, error = %failure,
                 "remote records cannot be read, and their readers wait; `corelane tiered verify` names the remedy"
             );
         }
-        remote.tier.counters.set(self.key, |state| state.missing = Some(failure.message.clone()));
+        self.tier.counters.set(self.key, |state| state.missing = Some(failure.message.clone()));
     }
 
     /// Ends the report of a missing part that has been read now.
-    pub(in crate::storage) fn note_found(&self, part: Part, offsets: Range<Offset>) {
-        let remote = self.remote_part();
-        if remote.reads.missing.get().is_some_and(|(missing, offset)| missing == part && offsets.contains(&offset)) {
-            remote.reads.missing.set(None);
-            if let Some(state) = remote.tier.counters.partitions.borrow_mut().get_mut(&self.key) {
+    pub(super) fn note_found(&self, part: Part, offsets: Range<Offset>) {
+        if self.reads.missing.get().is_some_and(|(missing, offset)| missing == part && offsets.contains(&offset)) {
+            self.reads.missing.set(None);
+            if let Some(state) = self.tier.counters.partitions.borrow_mut().get_mut(&self.key) {
                 state.missing = None;
             }
         }
     }
 
     /// Ends the report of a missing part whose records have been deleted. Returns whether the report stands.
-    pub(in crate::storage) fn still_lacks_object(&self) -> bool {
-        let missing = &self.remote_part().reads.missing;
+    pub(super) fn still_lacks_object(&self) -> bool {
+        let missing = &self.reads.missing;
         if let Some((part, offset)) = missing.get().filter(|(_, offset)| !self.machine.borrow().is_remote(*offset)) {
             self.note_found(part, offset..offset.plus(1));
         }

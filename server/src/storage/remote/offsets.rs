@@ -16,7 +16,7 @@ use corelane_core::remote::history::Readable;
 
 use super::Freshness;
 use super::objects::ReadFailure;
-use crate::storage::log::PartitionLog;
+use super::reader::RemoteReader;
 use crate::sys::Sys;
 use crate::task_sync::{Either, LocalBoxFuture, first_of};
 
@@ -27,9 +27,9 @@ pub(in crate::storage) enum Searched {
     NotBefore(Offset),
 }
 
-impl<S: Sys> PartitionLog<S> {
+impl<S: Sys> RemoteReader<S> {
     /// Finds the first remote record from offset `from` on whose timestamp is at or after `time`.
-    pub(in crate::storage) fn find_remote_time(
+    pub(in crate::storage) fn find_time(
         self: &Rc<Self>,
         time: Timestamp,
         mut from: Offset,
@@ -62,10 +62,10 @@ impl<S: Sys> PartitionLog<S> {
     /// Searches the segment that has offset `from`.
     async fn search_segment(self: &Rc<Self>, time: Timestamp, from: Offset) -> Result<Searched, ReadFailure> {
         let start = async {
-            let readable = self.remote_segment(from).await?;
+            let readable = self.find_segment(from).await?;
             let end = readable.end;
             let is_older = readable.segment.max_timestamp < time;
-            Ok(if is_older { end } else { self.remote_scan_start(readable, time, from).await? }..end)
+            Ok(if is_older { end } else { self.scan_start(readable, time, from).await? }..end)
         };
         let mut rest = match start.await {
             Ok(rest) => rest,
@@ -76,7 +76,7 @@ impl<S: Sys> PartitionLog<S> {
             }
         };
         while !rest.is_empty() && self.machine.borrow().is_remote(rest.start) {
-            let (batches, next) = self.await_remote(rest.start, true).await?;
+            let (batches, next) = self.await_batches(rest.start, true).await?;
             if let Some(record) = self.sys.spawn_blocking(move || search_batches(batches, time, from)).await? {
                 return Ok(Searched::Found(record));
             }
@@ -86,13 +86,8 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// The offset before which the segment has only older records.
-    async fn remote_scan_start(
-        &self,
-        readable: Readable,
-        time: Timestamp,
-        from: Offset,
-    ) -> Result<Offset, ReadFailure> {
-        let segment = self.open_remote(readable, from).await?;
+    async fn scan_start(&self, readable: Readable, time: Timestamp, from: Offset) -> Result<Offset, ReadFailure> {
+        let segment = self.open_segment(readable, from).await?;
         let base = segment.readable.segment.start;
         // An entry names the last offset of its batch, so one with this very time could lie behind the record.
         let before = Timestamp(time.0.saturating_sub(1));
@@ -107,14 +102,12 @@ impl<S: Sys> PartitionLog<S> {
         deadline: Monotonic,
     ) -> LocalBoxFuture<'_, Result<Offset, ErrorCode>> {
         Box::pin(async move {
-            let history = match self.remote_history() {
+            let history = match self.history() {
                 Some(history) => history,
-                None => {
-                    match first_of(self.load_remote_history(Freshness::Current), self.sys.sleep_until(deadline)).await {
-                        Either::First(loaded) => loaded.map_err(|_| ErrorCode::REPLICA_NOT_AVAILABLE)?,
-                        Either::Second(()) => return Err(ErrorCode::REQUEST_TIMED_OUT),
-                    }
-                }
+                None => match first_of(self.load_history(Freshness::Current), self.sys.sleep_until(deadline)).await {
+                    Either::First(loaded) => loaded.map_err(|_| ErrorCode::REPLICA_NOT_AVAILABLE)?,
+                    Either::Second(()) => return Err(ErrorCode::REQUEST_TIMED_OUT),
+                },
             };
             let machine = self.machine.borrow();
             Ok(history.copied_to(machine.local_start(), machine.lineage()))

@@ -1,46 +1,21 @@
 //! Downloads a copy, and compares it with the local segments.
 
-use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use corelane_core::base::Offset;
 use corelane_core::limits::REMOTE_RANGE_BYTES_MAX;
-use corelane_core::log::aborted::parse;
-use corelane_core::partition::Segment;
 use corelane_core::remote::history::Readable;
 use corelane_core::remote::manifest::InvalidObject;
-use corelane_core::remote::read_back::{Difference, Digest, LocalRecords, ReadBack};
+use corelane_core::remote::read_back::{Difference, LocalRecords, ReadBack};
 use corelane_core::remote::store::{StoreCall, StoreError};
 
 use super::damaged;
-use crate::storage::log::PartitionLog;
+use super::reader::RemoteReader;
 use crate::sys::Sys;
 
-impl<S: Sys> PartitionLog<S> {
-    /// Describes the records at `offsets`, which lie in ended segments. The caller must check afterwards that none of
-    /// them was removed meanwhile.
-    pub(crate) async fn local_records(&self, offsets: Range<Offset>) -> io::Result<LocalRecords> {
-        let (segments, epochs) = {
-            let machine = self.machine.borrow();
-            let all = machine.segments();
-            let first = all.partition_point(|it| it.base <= offsets.start).saturating_sub(1);
-            let segments: Vec<Segment> = all[first..].iter().take_while(|it| it.base < offsets.end).copied().collect();
-            (segments, machine.epochs().clone())
-        };
-        let mut digest = Digest::of(offsets.clone());
-        let mut aborted = Vec::new();
-        for segment in &segments {
-            self.walk_batches(segment, &mut |header, _| digest.add(header)).await?;
-            let index = self.read_transaction_index(segment.base).await?.unwrap_or_default();
-            aborted.extend(parse(&index).filter(|it| offsets.contains(&it.last_offset)));
-        }
-        let last = segments.last().map_or(offsets.end, |last| last.base);
-        let aborted_later = self.aborted(last, offsets.end, offsets.end).await?;
-        Ok(LocalRecords { digest, aborted, aborted_later, epochs })
-    }
-
+impl<S: Sys> RemoteReader<S> {
     /// Whether `copy` has the `local` records at `offsets`. It is false for an intact copy of other records.
     ///
     /// # Errors
@@ -51,7 +26,7 @@ impl<S: Sys> PartitionLog<S> {
         offsets: Range<Offset>,
         local: LocalRecords,
     ) -> Result<bool, StoreError> {
-        let tier = &self.remote_part().tier;
+        let tier = &self.tier;
         let keys = tier.keys(&self.topic, self.key, &copy.segment);
         let manifest = Arc::new(tier.manifest(&keys).await?);
         if manifest.log_bytes() != copy.segment.bytes {

@@ -31,7 +31,7 @@ pub(in crate::storage) enum Phase {
 pub(in crate::storage) struct SharedRun {
     run: Run,
     /// A response has its last batch. Its reader may not come back, because its next record is local.
-    pub(in crate::storage) is_delivered: AtomicBool,
+    pub(super) is_delivered: AtomicBool,
 }
 
 impl std::ops::Deref for SharedRun {
@@ -56,7 +56,7 @@ pub(in crate::storage) struct Stream {
     end: Cell<Offset>,
     /// The highest offset that a reader has asked for. The runs below it are *passed*.
     reached: Cell<Offset>,
-    pub(in crate::storage) passed_bytes: Cell<u64>,
+    pub(super) passed_bytes: Cell<u64>,
     asked_at: Cell<Monotonic>,
     /// When a reader last advanced, or got what it waited for.
     advanced_at: Cell<Monotonic>,
@@ -65,13 +65,13 @@ pub(in crate::storage) struct Stream {
     pub(in crate::storage) aborts: RefCell<AbortList>,
     abort_bytes: Cell<u64>,
     /// A reader of committed data needs the aborted transactions up to here.
-    pub(in crate::storage) aborts_wanted_to: Cell<Offset>,
-    pub(in crate::storage) awaits_aborts: Cell<bool>,
+    pub(super) aborts_wanted_to: Cell<Offset>,
+    pub(super) awaits_aborts: Cell<bool>,
     /// A search by time waits for it. As in Kafka, the fetch quota does not delay that.
-    pub(in crate::storage) is_searched: Cell<bool>,
+    pub(super) is_searched: Cell<bool>,
     /// All remote records from its start on have been requested.
-    pub(in crate::storage) is_at_end: Cell<bool>,
-    pub(in crate::storage) phase: RefCell<Phase>,
+    pub(super) is_at_end: Cell<bool>,
+    pub(super) phase: RefCell<Phase>,
     /// Wakes the task of the stream.
     pub(in crate::storage) changed: Signal,
 }
@@ -102,36 +102,36 @@ impl Stream {
         self.end.get()
     }
 
-    pub(in crate::storage) fn is_closed(&self) -> bool {
+    pub(super) fn is_closed(&self) -> bool {
         matches!(*self.phase.borrow(), Phase::Closed)
     }
 
     /// A reader waits for the next run.
-    pub(in crate::storage) fn is_starving(&self) -> bool {
+    pub(super) fn is_starving(&self) -> bool {
         self.reached.get() >= self.end.get()
     }
 
     /// Whether it will soon download more, and so needs a share of the cache.
-    pub(in crate::storage) fn is_active(&self, now: Monotonic) -> bool {
+    pub(super) fn is_active(&self, now: Monotonic) -> bool {
         let has_reader = self.is_starving() || now < self.asked_at.get().plus_ms(REMOTE_STALLED_MS);
         has_reader && !self.is_at_end.get() && matches!(*self.phase.borrow(), Phase::Working)
     }
 
-    pub(in crate::storage) fn unread_bytes(&self) -> u64 {
+    pub(super) fn unread_bytes(&self) -> u64 {
         let runs = self.runs.borrow();
         let unread = runs.iter().rev().take_while(|it| it.run.offsets.end > self.reached.get());
         unread.map(|it| it.run.batches().len() as u64).sum()
     }
 
     /// How well it suits a reader at `offset`: one that it has passed may soon lose its records.
-    pub(in crate::storage) fn rank(&self, offset: Offset) -> Option<(bool, bool)> {
+    pub(super) fn rank(&self, offset: Offset) -> Option<(bool, bool)> {
         let start = self.runs.borrow().front().map_or(self.end.get(), |first| first.run.offsets.start);
         let suits = (start..=self.end.get()).contains(&offset) && !self.is_closed();
         suits.then(|| (offset < self.end.get(), offset >= self.reached.get()))
     }
 
     /// Notes a reader at `offset`, and returns its run.
-    pub(in crate::storage) fn visit(&self, offset: Offset, now: Monotonic) -> Option<Arc<SharedRun>> {
+    pub(super) fn visit(&self, offset: Offset, now: Monotonic) -> Option<Arc<SharedRun>> {
         let runs = &mut *self.runs.borrow_mut();
         let reached = self.reached.get();
         self.asked_at.set(now);
@@ -165,7 +165,7 @@ impl Stream {
     }
 
     /// Returns whether a reader has waited for the aborted transactions.
-    pub(in crate::storage) fn end_wait_for_aborts(&self, now: Monotonic) -> bool {
+    pub(super) fn end_wait_for_aborts(&self, now: Monotonic) -> bool {
         if self.awaits_aborts.get() {
             self.advanced_at.set(now);
         }
@@ -173,14 +173,14 @@ impl Stream {
     }
 
     /// Must follow each change of `aborts`.
-    pub(in crate::storage) fn charge_aborts(&self) {
+    pub(super) fn charge_aborts(&self) {
         let bytes = if self.is_closed() { 0 } else { self.aborts.borrow().memory_bytes() };
         let before = self.abort_bytes.replace(bytes);
         self.memory.list_bytes.update(|all| all - before + bytes);
     }
 
     /// Notes that the stream relies on the log's records below `end`.
-    pub(in crate::storage) fn rely_on(&self, end: Offset, lineage: Lineage<'_>) {
+    pub(super) fn rely_on(&self, end: Offset, lineage: Lineage<'_>) {
         let last = end.plus(-1);
         if self.witness.get().is_none_or(|(known, _)| known < last) {
             self.witness.set(Some((last, lineage.epochs.epoch_of(last))));
@@ -188,12 +188,12 @@ impl Stream {
     }
 
     /// False after a truncation has removed records that it relies on.
-    pub(in crate::storage) fn fits(&self, lineage: Lineage<'_>) -> bool {
+    pub(super) fn fits(&self, lineage: Lineage<'_>) -> bool {
         self.witness.get().is_none_or(|(last, epoch)| last < lineage.end && lineage.epochs.epoch_of(last) == epoch)
     }
 
     /// Frees its passed or delivered runs that were last used at or before `time`.
-    pub(in crate::storage) fn drop_passed(&self, time: Monotonic) {
+    pub(super) fn drop_passed(&self, time: Monotonic) {
         let runs = &mut *self.runs.borrow_mut();
         while let Some(first) = runs.front().filter(|first| first.used_at <= time) {
             if first.run.offsets.end > self.reached.get() {
@@ -209,13 +209,13 @@ impl Stream {
     }
 
     /// The time since which it has had records for a reader that does not go on, if that is long.
-    pub(in crate::storage) fn stalled_since(&self, now: Monotonic) -> Option<Monotonic> {
+    pub(super) fn stalled_since(&self, now: Monotonic) -> Option<Monotonic> {
         let waits = self.is_starving() || (self.awaits_aborts.get() && matches!(*self.phase.borrow(), Phase::Working));
         Some(self.advanced_at.get()).filter(|at| !waits && !self.is_closed() && at.plus_ms(REMOTE_STALLED_MS) <= now)
     }
 
     /// Frees what has not been used for too long.
-    pub(in crate::storage) fn expire(&self, now: Monotonic) {
+    pub(super) fn expire(&self, now: Monotonic) {
         let is_loan_due =
             self.memory.is_overdraft_wanted() && self.runs.borrow().iter().any(|it| it.memory.is_borrowed());
         let kept_ms = if is_loan_due { 0 } else { REMOTE_PASSED_MS };
@@ -236,7 +236,7 @@ impl Stream {
         self.changed.raise();
     }
 
-    pub(in crate::storage) async fn until(&self, is_met: impl Fn() -> bool) {
+    pub(super) async fn until(&self, is_met: impl Fn() -> bool) {
         while !is_met() {
             self.changed.next().await;
         }

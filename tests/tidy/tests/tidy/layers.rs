@@ -9,7 +9,7 @@ use corelane_tidy::{files, root};
 const OUTSIDE_OF_CORE: [&str; 6] = ["base", "protocol", "ring", "test_assert", "test_assertions", "test_support"];
 
 /// The row of each module in the drawing behind `mark`, from the top.
-fn layers(mark: &str) -> BTreeMap<String, usize> {
+pub(crate) fn layers(mark: &str) -> BTreeMap<String, usize> {
     let document = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
     let (_, drawing) = document.split_once(mark).expect("the drawing has a mark");
     let (drawing, _) = drawing.split_once("<!-- end -->").expect("the drawing has an end");

@@ -8,4 +8,5 @@ mod documents;
 mod error_text;
 mod layers;
 mod sources;
+mod storage;
 mod tools;

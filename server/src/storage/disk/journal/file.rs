@@ -10,9 +10,9 @@ use corelane_core::log::blocks::zeros;
 use corelane_core::log::journal::{Checkpoint, Destination, HEADER_POSITIONS, Ring};
 use corelane_core::record::StampedBatch;
 
-use crate::counters::latency::Stage;
-use crate::storage::local::{LogWriter, PendingEntry};
-use crate::storage::log::State;
+use super::entry::{JournaledLog, PendingEntry};
+use crate::counters::latency::{Stage, Stages};
+use crate::storage::state::State;
 use crate::sys::{BlockBuffer, Class, OpenMode, Sys};
 use crate::task_sync::{Signal, for_each_at_most};
 
@@ -22,12 +22,13 @@ const COMPLETIONS_AT_ONCE: usize = 256;
 pub(in crate::storage) struct JournalFile<S: Sys> {
     sys: S,
     file: S::File,
+    stages: Rc<Stages>,
     ring: RefCell<Ring>,
     /// The open frame, and its entries.
     buffer: RefCell<BlockBuffer>,
     pending: RefCell<Vec<PendingEntry<S>>>,
     /// The logs that the next checkpoint syncs. A deleted log must not keep its files open.
-    logs: RefCell<Vec<Weak<LogWriter<S>>>>,
+    logs: RefCell<Vec<Weak<dyn JournaledLog<S>>>>,
     is_open: Cell<bool>,
     has_writer: Cell<bool>,
     error: Cell<Option<io::Error>>,
@@ -39,7 +40,13 @@ pub(in crate::storage) struct JournalFile<S: Sys> {
 
 impl<S: Sys> JournalFile<S> {
     /// Creates a file whose ring may grow to `bytes`, and starts its writer.
-    pub(in crate::storage) async fn create(sys: &S, root: &Path, name: &str, bytes: u64) -> io::Result<Rc<Self>> {
+    pub(in crate::storage) async fn create(
+        sys: &S,
+        root: &Path,
+        name: &str,
+        bytes: u64,
+        stages: &Rc<Stages>,
+    ) -> io::Result<Rc<Self>> {
         sys.open(root.join(name), OpenMode::CreateNew).await?;
         let file = sys.open(root.join(name), OpenMode::Blocks).await.map_err(|error| match error.kind() {
             io::ErrorKind::InvalidInput => io::Error::other("the file system has no direct I/O"),
@@ -49,6 +56,7 @@ impl<S: Sys> JournalFile<S> {
         let this = Rc::new(Self {
             sys: sys.clone(),
             file,
+            stages: Rc::clone(stages),
             buffer: RefCell::new(sys.block_buffer(ring.buffer_bytes())),
             ring: RefCell::new(ring),
             pending: RefCell::default(),
@@ -91,8 +99,8 @@ impl<S: Sys> JournalFile<S> {
         true
     }
 
-    fn list(&self, log: &Rc<LogWriter<S>>) {
-        if !log.journaling.is_listed.replace(true) {
+    fn list(&self, log: &Rc<dyn JournaledLog<S>>) {
+        if !log.mark_listed() {
             self.logs.borrow_mut().push(Rc::downgrade(log));
         }
     }
@@ -112,7 +120,7 @@ impl<S: Sys> JournalFile<S> {
             self.fail(error);
         }
         let unwritten = in_flight.into_iter().chain(self.pending.take());
-        unwritten.filter(|entry| entry.log.journaling.writes_to(&self)).for_each(PendingEntry::abandon);
+        unwritten.filter(|entry| entry.log.writes_to(&self)).for_each(|entry| entry.log.entry_lost());
         self.has_writer.set(false);
         self.frame_opened.raise();
     }
@@ -140,33 +148,33 @@ impl<S: Sys> JournalFile<S> {
             let (written, buffer) = self.sys.write_buffer(&self.file, frame.position, buffer, frame.bytes).await;
             written?;
             spare = buffer;
-            in_flight[0].log.stages.add(Stage::Sync, begun, self.sys.recent());
+            self.stages.add(Stage::Sync, begun, self.sys.recent());
             for (number, entry) in in_flight.drain(..).enumerate() {
                 if number > 0 && number.is_multiple_of(COMPLETIONS_AT_ONCE) {
                     self.sys.pace().await;
                 }
-                entry.complete();
+                entry.log.entry_written(entry.end);
             }
         }
         Ok(())
     }
 
     /// Resolves when the ring is half full, or the file is closed.
-    pub(in crate::storage) async fn checkpoint_due(&self) {
+    pub(super) async fn checkpoint_due(&self) {
         while self.is_open() && (self.is_empty() || !self.ring.borrow().is_half_full()) {
             self.half_filled.next().await;
         }
     }
 
     /// Resolves when the file is closed.
-    pub(in crate::storage) async fn closed(&self) {
+    pub(super) async fn closed(&self) {
         while self.is_open() {
             self.half_filled.next().await;
         }
     }
 
     /// Frees all frames so far. False if a log could not be synced: the journal has the only copy of its records.
-    pub(in crate::storage) async fn checkpoint(&self) -> bool {
+    pub(super) async fn checkpoint(&self) -> bool {
         let checkpoint = self.ring.borrow().checkpoint();
         if !self.sync_logs().await {
             return false;
@@ -179,15 +187,12 @@ impl<S: Sys> JournalFile<S> {
     }
 
     /// Syncs the segments of all entries so far. Logs that fail stay on the list.
-    pub(in crate::storage) async fn sync_logs(&self) -> bool {
+    pub(super) async fn sync_logs(&self) -> bool {
         let are_synced = Cell::new(true);
-        let sync = async |log: Weak<LogWriter<S>>| {
+        let sync = async |log: Weak<dyn JournaledLog<S>>| {
             self.sys.pace_small_step().await;
-            let Some(log) = log.upgrade().filter(|log| log.journaling.writes_to(self)) else { return };
-            log.check_token().await;
-            // Order: the sync covers the entries up to now, and a later one lists the log again.
-            log.journaling.is_listed.set(false);
-            if !log.sync_entries().await && log.journaling.writes_to(self) {
+            let Some(log) = log.upgrade().filter(|log| log.writes_to(self)) else { return };
+            if !Rc::clone(&log).sync_for_checkpoint().await && log.writes_to(self) {
                 are_synced.set(false);
                 self.list(&log);
             }
@@ -196,8 +201,8 @@ impl<S: Sys> JournalFile<S> {
         are_synced.get()
     }
 
-    pub(in crate::storage) fn has_fenced_log(&self) -> bool {
-        self.logs.borrow().iter().filter_map(Weak::upgrade).any(|log| log.state.get() == State::Fenced)
+    pub(super) fn has_fenced_log(&self) -> bool {
+        self.logs.borrow().iter().filter_map(Weak::upgrade).any(|log| log.state() == State::Fenced)
     }
 
     /// Writes one copy after the other, so that a loss of power tears at most one.
@@ -209,12 +214,12 @@ impl<S: Sys> JournalFile<S> {
         Ok(())
     }
 
-    pub(in crate::storage) fn fail(&self, error: io::Error) {
+    pub(super) fn fail(&self, error: io::Error) {
         self.error.set(Some(error));
         self.refuse_entries();
     }
 
-    pub(in crate::storage) fn refuse_entries(&self) {
+    pub(super) fn refuse_entries(&self) {
         self.is_open.set(false);
         [&self.entry_added, &self.frame_opened, &self.half_filled].into_iter().for_each(Signal::raise);
     }

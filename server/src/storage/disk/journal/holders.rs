@@ -16,14 +16,14 @@ use std::rc::{Rc, Weak};
 
 use corelane_core::limits::JOURNAL_SYNCS_AT_ONCE_MAX;
 
-use crate::storage::local::LogWriter;
-use crate::storage::log::State;
+use super::entry::JournaledLog;
+use crate::storage::state::State;
 use crate::sys::Sys;
 use crate::task_sync::{Signal, for_each_at_most};
 
 pub(in crate::storage) struct TokenHolders<S: Sys> {
     /// By the name of their folder.
-    logs: RefCell<BTreeMap<String, Weak<LogWriter<S>>>>,
+    logs: RefCell<BTreeMap<String, Weak<dyn JournaledLog<S>>>>,
     creations: Cell<usize>,
     creation_ended: Signal,
 }
@@ -34,8 +34,8 @@ impl<S: Sys> TokenHolders<S> {
     }
 
     /// Adds a log that is about to create a token. The journal must be open.
-    pub(in crate::storage) fn begin_creation(&self, log: &Rc<LogWriter<S>>) {
-        self.logs.borrow_mut().insert(log.name.clone(), Rc::downgrade(log));
+    pub(in crate::storage) fn begin_creation(&self, name: &str, log: Weak<dyn JournaledLog<S>>) {
+        self.logs.borrow_mut().insert(name.to_owned(), log);
         self.creations.update(|count| count + 1);
     }
 
@@ -48,7 +48,7 @@ impl<S: Sys> TokenHolders<S> {
         self.logs.borrow_mut().remove(name);
     }
 
-    pub(in crate::storage) fn forget_deleted(&self) {
+    pub(super) fn forget_deleted(&self) {
         self.logs.borrow_mut().retain(|_, log| log.strong_count() > 0);
     }
 
@@ -56,15 +56,15 @@ impl<S: Sys> TokenHolders<S> {
     ///
     /// # Errors
     /// A token may be left, so the journal must stay.
-    pub(in crate::storage) async fn revoke_all(&self) -> io::Result<()> {
+    pub(super) async fn revoke_all(&self) -> io::Result<()> {
         while self.creations.get() > 0 {
             self.creation_ended.next().await;
         }
         let failure = Cell::new(None);
-        let revoke = async |log: Weak<LogWriter<S>>| {
+        let revoke = async |log: Weak<dyn JournaledLog<S>>| {
             let Some(log) = log.upgrade() else { return };
-            let Err(error) = log.revoke_entries().await else { return };
-            let is_deleted = error.kind() == io::ErrorKind::NotFound && log.state.get() == State::Closed;
+            let Err(error) = Rc::clone(&log).revoke().await else { return };
+            let is_deleted = error.kind() == io::ErrorKind::NotFound && log.state() == State::Closed;
             if !is_deleted {
                 failure.set(Some(error));
             }

@@ -22,13 +22,13 @@ use crate::sys::{DirectoryEntry, OpenMode, Sys};
 use crate::task_sync::for_each_at_most;
 
 /// The file in a data directory with which an operator accepts the loss of its journals, for one start.
-pub(in crate::storage) const ACCEPTANCE: &str = "accept-journal-loss";
+pub(super) const ACCEPTANCE: &str = "accept-journal-loss";
 
 /// Removes all tokens from the folders among `names`, once the journals are `replayed`.
 ///
 /// # Errors
 /// The disk fails, or a journal is missing that may have had the only copy of records. No token is removed then.
-pub(in crate::storage) async fn settle_tokens<S: Sys>(
+pub(super) async fn settle_tokens<S: Sys>(
     sys: &S,
     root: &Path,
     names: &[DirectoryEntry],
@@ -52,7 +52,7 @@ pub(in crate::storage) async fn settle_tokens<S: Sys>(
         }
     } else if may_lack_records && replayed.is_empty() && holders > 0 {
         tracing::warn!(path = %root.display(), logs = holders,
-            "an earlier release has used a journal here, and none is left. That is normal after five idle minutes; but \
+            "a release of format version 4 has used a journal here, and none is left. That is normal after five idle minutes; but \
              if the directory was copied without its hidden files, strict topics may lack acknowledged records");
     }
     // A killed run may have removed a token, or renamed its folder, without a sync. That token must not return either.

@@ -11,8 +11,9 @@
 //!
 //! After `kill -9` a batch is there from the first step on.
 //!
-//! The journal only spares syncs. If it is missing, full or broken, each log [syncs itself](entries).
+//! The journal only spares syncs. If it is missing, full or broken, each log syncs itself.
 
+pub(super) mod entry;
 pub(super) mod file;
 pub(super) mod holders;
 pub(super) mod missing;
@@ -33,15 +34,17 @@ use corelane_core::log::journal::file_name;
 use self::file::JournalFile;
 use self::holders::TokenHolders;
 use super::segment_files::remove_all;
+use crate::counters::latency::Stages;
 use crate::error_hints::WithRemedy;
 use crate::sys::{Class, OpenMode, Sys};
 use crate::task_sync::{Signal, first_of};
 
 /// Creates the journal's file when a log needs it, takes its checkpoints, and removes it.
-pub(crate) struct Journal<S: Sys> {
+pub(in crate::storage) struct Journal<S: Sys> {
     sys: S,
     root: PathBuf,
     bytes_max: u64,
+    stages: Rc<Stages>,
     pub(in crate::storage) file: RefCell<Option<Rc<JournalFile<S>>>>,
     pub(in crate::storage) holders: TokenHolders<S>,
     /// The task that does all this.
@@ -54,11 +57,12 @@ pub(crate) struct Journal<S: Sys> {
 }
 
 impl<S: Sys> Journal<S> {
-    pub(crate) fn new(sys: &S, root: &Path, bytes_max: u64) -> Rc<Self> {
+    pub(in crate::storage) fn new(sys: &S, root: &Path, bytes_max: u64, stages: &Rc<Stages>) -> Rc<Self> {
         Rc::new(Self {
             sys: sys.clone(),
             root: root.to_owned(),
             bytes_max,
+            stages: Rc::clone(stages),
             file: RefCell::default(),
             holders: TokenHolders::new(),
             is_running: Cell::new(false),
@@ -69,7 +73,7 @@ impl<S: Sys> Journal<S> {
         })
     }
 
-    pub(crate) fn name(&self) -> String {
+    fn name(&self) -> String {
         file_name(self.sys.shard())
     }
 
@@ -123,7 +127,7 @@ impl<S: Sys> Journal<S> {
             return Err(io::ErrorKind::StorageFull.into());
         }
         self.may_exist.set(true);
-        JournalFile::create(&self.sys, &self.root, &self.name(), bytes).await
+        JournalFile::create(&self.sys, &self.root, &self.name(), bytes, &self.stages).await
     }
 
     /// Returns when the file is idle or has failed, or the node stops.
@@ -177,7 +181,7 @@ impl<S: Sys> Journal<S> {
     ///
     /// # Errors
     /// The file stays for the next start.
-    pub(crate) async fn close(&self) -> io::Result<()> {
+    pub(in crate::storage) async fn close(&self) -> io::Result<()> {
         self.is_stopping.set(true);
         self.file.borrow().iter().for_each(|file| file.refuse_entries());
         while self.is_running.get() {

@@ -18,8 +18,8 @@ use corelane_core::log::names::{FileStage, PartitionDirectory, SegmentFile, Segm
 use corelane_core::log::partition_metadata::PartitionMetadata;
 
 use super::table::MoveError;
-use crate::storage::disk::{Credit, MoveFolder, PARTITION_METADATA, UNFINISHED, remove_all};
-use crate::storage::local::LEADER_EPOCH_FILE;
+use crate::storage::disk::{Disk, MoveFolder, PARTITION_METADATA, UNFINISHED, remove_all};
+use crate::storage::local::{ActiveCopy, LEADER_EPOCH_FILE, ReadHandle, SoleWriter};
 use crate::storage::log::PartitionLog;
 use crate::sys::{DirectoryEntry, OpenMode, Sys};
 use crate::task_sync::{LocalBoxFuture, all_of};
@@ -32,30 +32,35 @@ struct DueFile {
     end: Option<u64>,
 }
 
+struct FilePair<File> {
+    source: ReadHandle<File>,
+    target: File,
+}
+
 pub(crate) struct LogCopy<S: Sys> {
     pub(in crate::storage) log: Rc<PartitionLog<S>>,
     pub(crate) folder: MoveFolder,
-    pub(in crate::storage) credit: Rc<Credit>,
+    pub(in crate::storage) target: Rc<Disk<S>>,
     /// The length of each copied file.
     lengths: BTreeMap<String, u64>,
     /// The sum of those of the `.log` files.
     segment_bytes: u64,
     /// The next one is the last.
     due: Vec<DueFile>,
-    /// The source and the target of that one.
-    open: Option<(S::File, S::File)>,
+    /// The files of that one, once it is begun.
+    open: Option<FilePair<S::File>>,
     is_last_pass: bool,
     unsynced: Vec<S::File>,
     unsynced_bytes: u64,
 }
 
 impl<S: Sys> LogCopy<S> {
-    /// `credit` is that of the data directory `root`.
-    pub(crate) fn new(log: &Rc<PartitionLog<S>>, root: &Path, credit: Rc<Credit>) -> Self {
+    pub(crate) fn new(log: &Rc<PartitionLog<S>>, target: &Rc<Disk<S>>) -> Self {
+        let root = &target.directory().path;
         Self {
             log: Rc::clone(log),
             folder: MoveFolder::new_copy(&log.sys, root, PartitionDirectory::live(&log.topic, log.key.index)),
-            credit,
+            target: Rc::clone(target),
             lengths: BTreeMap::new(),
             segment_bytes: 0,
             due: Vec::new(),
@@ -76,10 +81,10 @@ impl<S: Sys> LogCopy<S> {
         }
         let path = self.folder.path();
         sys.create_directory(path.clone()).await?;
-        self.log.files.open(self.folder.mark_in(&path), OpenMode::Create).await?;
-        self.log.files.open(path.join(UNFINISHED), OpenMode::Create).await?;
+        self.log.local.files.open(self.folder.mark_in(&path), OpenMode::Create).await?;
+        self.log.local.files.open(path.join(UNFINISHED), OpenMode::Create).await?;
         // The copy may be all that is left one day, and only this file knows the remote records of a tiered log.
-        if let Some(epochs) = sys.read_file(self.log.files.directory().join(LEADER_EPOCH_FILE)).await? {
+        if let Some(epochs) = sys.read_file(self.log.local.files.directory().join(LEADER_EPOCH_FILE)).await? {
             self.lengths.insert(LEADER_EPOCH_FILE.to_owned(), epochs.len() as u64);
             sys.replace_file(&path.join(LEADER_EPOCH_FILE), epochs).await?;
         }
@@ -103,15 +108,15 @@ impl<S: Sys> LogCopy<S> {
         Box::pin(async move {
             let log = Rc::clone(&self.log);
             // Order: the segments below this one had ended before their files were listed.
-            let active = log.machine.borrow().active().base;
-            let entries = log.files.retry_opening(|| log.sys.list(log.files.directory().clone())).await?;
+            let active = log.machine().active().base;
+            let entries = log.local.files.retry_opening(|| log.sys.list(log.local.files.directory().clone())).await?;
             let mut obsolete = std::mem::take(&mut self.lengths);
             self.segment_bytes = 0;
             self.due.clear();
             for entry in entries.into_iter().rev() {
                 log.sys.pace_small_step().await;
                 if entry.is_directory {
-                    return Err(in_the_way(&log.files.directory().join(entry.name)));
+                    return Err(in_the_way(&log.local.files.directory().join(entry.name)));
                 }
                 self.plan_file(entry, active, &mut obsolete);
             }
@@ -154,7 +159,7 @@ impl<S: Sys> LogCopy<S> {
     }
 
     fn written_bytes(&self, base: Offset) -> Option<u64> {
-        let machine = self.log.machine.borrow();
+        let machine = self.log.machine();
         let index = machine.segments().binary_search_by_key(&base, |segment| segment.base).ok()?;
         Some(if base == machine.active().base { machine.written_bytes() } else { machine.segments()[index].bytes })
     }
@@ -176,18 +181,18 @@ impl<S: Sys> LogCopy<S> {
     }
 
     async fn copy_piece(&mut self, file: DueFile) -> io::Result<u64> {
-        let Some((source, target)) = self.open_files(&file.name).await? else { return Ok(0) };
+        let Some(FilePair { source, target }) = self.open_files(&file.name).await? else { return Ok(0) };
         let sys = &self.log.sys;
-        let end = file.end.map_or_else(|| sys.len(&source), Ok)?;
+        let end = file.end.map_or_else(|| self.log.local.file_bytes(&source), Ok)?;
         let wanted = end.saturating_sub(file.position).min(LOG_MOVE_PIECE_BYTES);
         let position = FilePosition(file.position);
-        let piece = sys.read_at(&source, position, wanted as usize).await?;
+        let piece = self.log.local.read(&source, position, wanted as usize).await?;
         let bytes = piece.len() as u64;
         if bytes < wanted && file.end.is_some() {
             self.log.truncations_ended().await;
             return Err(io::Error::other(format!("{} is shorter than its records", file.name)));
         }
-        if self.credit.floor().is_within(MOVE_MARGIN_BYTES) || !self.credit.spend(bytes) {
+        if self.target.floor().is_within(MOVE_MARGIN_BYTES) || !self.target.credit.spend(bytes) {
             return Err(io::Error::other(MoveError::NoRoom));
         }
         if bytes > 0 {
@@ -201,7 +206,7 @@ impl<S: Sys> LogCopy<S> {
             // Only a hint: a device error shows at the sync.
             let _ = sys.writeback(&target, position, bytes).await;
             self.due.push(DueFile { position: copied, ..file });
-            self.open = Some((source, target));
+            self.open = Some(FilePair { source, target });
         } else {
             self.lengths.insert(file.name, copied);
             self.unsynced.push(target);
@@ -210,26 +215,23 @@ impl<S: Sys> LogCopy<S> {
     }
 
     /// `None` if the file has expired since it was listed.
-    async fn open_files(&mut self, name: &str) -> io::Result<Option<(S::File, S::File)>> {
+    async fn open_files(&mut self, name: &str) -> io::Result<Option<FilePair<S::File>>> {
         if self.open.is_some() {
             return Ok(self.open.take());
         }
-        let files = &self.log.files;
-        let source = match files.open(files.directory().join(name), OpenMode::Read).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            source => source?,
-        };
-        Ok(Some((source, files.open(self.folder.path().join(name), OpenMode::Create).await?)))
+        let Some(source) = self.log.local.open_for_copy(name).await? else { return Ok(None) };
+        let target = self.log.local.files.open(self.folder.path().join(name), OpenMode::Create).await?;
+        Ok(Some(FilePair { source, target }))
     }
 
     async fn sync(&mut self) -> io::Result<()> {
         let sys = &self.log.sys;
-        let files = self.unsynced.iter().chain(self.open.iter().map(|(_, target)| target));
+        let files = self.unsynced.iter().chain(self.open.iter().map(|pair| &pair.target));
         all_of(files.map(|file| sys.sync_data(file)).collect()).await.into_iter().collect::<io::Result<()>>()?;
         self.unsynced.clear();
         self.unsynced_bytes = 0;
         // A directory without a floor counts no bytes.
-        if self.credit.floor().bytes() == 0
+        if self.target.floor().bytes() == 0
             && sys.disk_space(self.folder.root.clone()).await?.usable_bytes < self.due_bytes() + MOVE_MARGIN_BYTES
         {
             return Err(io::Error::other(MoveError::NoRoom));
@@ -237,8 +239,8 @@ impl<S: Sys> LogCopy<S> {
         Ok(())
     }
 
-    /// Makes the last pass, and returns the copy of the active `.log`. The caller has the log to itself.
-    pub(in crate::storage) async fn complete(&mut self) -> io::Result<S::File> {
+    /// Makes the last pass, and returns the copy of the active `.log`.
+    pub(in crate::storage) async fn complete(&mut self, writer: &SoleWriter<'_, S>) -> io::Result<ActiveCopy<S::File>> {
         self.is_last_pass = true;
         self.begin_pass().await?;
         while self.step().await?.is_some() {}
@@ -246,8 +248,7 @@ impl<S: Sys> LogCopy<S> {
         self.log.sys.remove_file(path.join(UNFINISHED)).await?;
         self.log.sys.sync_directory(path.clone()).await?;
         self.check_files().await?;
-        let active = SegmentFile::live(self.log.machine.borrow().active().base, SegmentFileKind::Log);
-        self.log.files.open(path.join(active.name()), OpenMode::Write).await
+        writer.open_active_copy(&path).await
     }
 
     /// Another program may have removed a file from either folder.

@@ -9,19 +9,12 @@ use corelane_core::limits::LOG_MOVE_HOLD_MS_MAX;
 use super::copy::LogCopy;
 use super::table::MoveError;
 use crate::error_hints::lacks_space;
-use crate::storage::disk::{Journal, LowerEntries, rename_folder};
-use crate::storage::log::{PartitionLog, State};
-use crate::sys::{Class, Sys};
-use crate::task_sync::{Either, MutexGuard, first_of};
-
-/// The surroundings of a log in the data directory that it moves to.
-pub(crate) struct Target<S: Sys> {
-    pub(crate) index: usize,
-    /// The folder that the log would have in each data directory.
-    pub(crate) folders: Vec<PathBuf>,
-    pub(crate) journal: Option<Rc<Journal<S>>>,
-    pub(crate) lower_entries: LowerEntries,
-}
+use crate::storage::disk::rename_folder;
+use crate::storage::local::SoleWriter;
+use crate::storage::log::{Backlog, PartitionLog};
+use crate::storage::state::State;
+use crate::sys::Sys;
+use crate::task_sync::{Either, first_of};
 
 pub(crate) enum SwitchError {
     /// The log stays in its source, and the copy is useless.
@@ -36,51 +29,19 @@ impl From<io::Error> for SwitchError {
     }
 }
 
-impl<S: Sys> PartitionLog<S> {
-    /// Ends any cleaning, and makes the files agree with the state. So a log can also leave a full disk.
-    pub(crate) async fn begin_move(self: &Rc<Self>) -> io::Result<()> {
-        self.moving.is_copied.set(true);
-        let guard = self.hold_appends().await;
-        let needs_reopen = self.state.get() == State::Paused && self.write_failure.needs_reopen();
-        let reopened = if needs_reopen { self.reopen().await } else { Ok(()) };
-        self.moving.is_copy_outdated.set(false);
-        drop(guard);
-        self.resume_appends();
-        reopened.and_then(|()| self.check_may_switch())
-    }
+/// Ends any cleaning, and makes the files agree with the state. So a log can also leave a full disk.
+pub(crate) async fn begin_move<S: Sys>(log: &Rc<PartitionLog<S>>) -> io::Result<()> {
+    log.jobs.moving.is_copied.set(true);
+    let exclusive = log.exclusive(Backlog::Held).await;
+    let needs_reopen = log.state() == State::Paused && log.needs_reopen();
+    let reopened = if needs_reopen { exclusive.reopen().await } else { Ok(()) };
+    log.jobs.moving.is_copy_outdated.set(false);
+    exclusive.into_appender().resume();
+    reopened.and_then(|()| check_may_switch(log))
+}
 
-    /// Takes the append queue, also from a log that is never idle, and the maintenance mutex. The holder of either may
-    /// wait for the other, so this never does.
-    async fn hold_appends(self: &Rc<Self>) -> MutexGuard {
-        loop {
-            drop(self.maintenance.lock().await);
-            self.queue.take_over().await;
-            self.schedule_housekeeping();
-            if !self.maintenance.is_locked() {
-                return self.maintenance.lock().await;
-            }
-            self.resume_appends();
-        }
-    }
-
-    fn resume_appends(self: &Rc<Self>) {
-        self.sys.spawn_as(Class::Light, "append", Rc::clone(self).drain());
-    }
-
-    fn check_may_switch(&self) -> io::Result<()> {
-        if self.is_intact() && !self.is_copy_outdated() { Ok(()) } else { Err(io::Error::other(MoveError::Offline)) }
-    }
-
-    /// Leaves nothing of the log in the source's journal or page cache alone.
-    async fn settle_source(&self) -> io::Result<()> {
-        let synced = async {
-            self.writer.leave_direct_io(true).await?;
-            let Some(target) = self.machine.borrow().sync_target() else { return Ok(()) };
-            self.writer.sync_to(target).await
-        };
-        synced.await.inspect_err(|error| self.fence("sync", error))?;
-        self.writer.revoke_entries_exclusively().await
-    }
+fn check_may_switch<S: Sys>(log: &PartitionLog<S>) -> io::Result<()> {
+    if log.is_intact() && !log.is_copy_outdated() { Ok(()) } else { Err(io::Error::other(MoveError::Offline)) }
 }
 
 impl<S: Sys> LogCopy<S> {
@@ -88,56 +49,46 @@ impl<S: Sys> LogCopy<S> {
     /// last word before the commit, and `on_switched` runs before any other task sees the new directory.
     pub(crate) async fn switch(
         &mut self,
-        target: Target<S>,
         check: &dyn Fn() -> io::Result<()>,
         on_switched: &dyn Fn(),
     ) -> Result<(), SwitchError> {
-        let log = Rc::clone(&self.log);
-        let guard = log.hold_appends().await;
-        log.writer.background_snapshots_ended().await;
-        log.writer.sync_task.hold().await;
-        let switched = self.switch_exclusively(target, check).await.inspect(|()| on_switched());
-        log.writer.sync_task.release();
-        if log.is_intact() {
+        let exclusive = self.log.exclusive(Backlog::Held).await;
+        exclusive.writer().background_snapshots_ended().await;
+        let writer = exclusive.pause_syncs().await;
+        let switched = self.switch_alone(&writer, check).await.inspect(|()| on_switched());
+        drop(writer);
+        if self.log.is_intact() {
             // A request for a sync has had no effect meanwhile.
-            log.writer.request_sync();
+            self.log.local.request_sync();
         }
-        drop(guard);
-        log.resume_appends();
+        exclusive.into_appender().resume();
         switched
     }
 
-    async fn switch_exclusively(
+    async fn switch_alone(
         &mut self,
-        target: Target<S>,
+        writer: &SoleWriter<'_, S>,
         check: &dyn Fn() -> io::Result<()>,
     ) -> Result<(), SwitchError> {
         let log = Rc::clone(&self.log);
-        log.check_may_switch()?;
-        log.settle_source().await?;
+        check_may_switch(&log)?;
+        writer.write_out().await?;
         let timeout = log.sys.sleep_until(log.sys.now().plus_ms(LOG_MOVE_HOLD_MS_MAX));
-        let active_log = match first_of(self.complete(), timeout).await {
+        let active = match first_of(self.complete(writer), timeout).await {
             Either::First(completed) => completed?,
             Either::Second(()) => return Err(io::Error::other("the target's disk hangs or is too slow").into()),
         };
-        let _readers_wait = log.segment_lock.write().await;
-        log.check_may_switch()?;
+        let frozen = writer.freeze().await;
+        check_may_switch(&log)?;
         check()?;
         self.exchange_folders().await?;
-        log.files.move_to(target.folders, target.index);
-        log.files.reset(log.machine.borrow().active().base, active_log);
-        log.writer.change_journal(target.journal);
-        log.credit.replace(Rc::clone(&self.credit));
-        log.lower_entries.replace(target.lower_entries);
-        log.tail.forget();
-        // A reader's cached result has a file of the source, which no longer grows.
-        log.interrupt_readers();
+        frozen.move_to(Rc::clone(&self.target), active);
         Ok(())
     }
 
     async fn exchange_folders(&self) -> Result<(), SwitchError> {
         let log = &self.log;
-        let source = log.files.directory();
+        let source = log.local.files.directory();
         let retired = self.folder.retired_in(source.parent().unwrap_or(source));
         let renamed = match rename_folder(&log.sys, source, &retired.path()).await {
             Err(error) if is_refusal(&error) => {
@@ -145,7 +96,7 @@ impl<S: Sys> LogCopy<S> {
             }
             renamed => renamed,
         };
-        let sync = async |root: &PathBuf| log.writer.retry_sync(|| log.sys.sync_directory(root.clone())).await;
+        let sync = async |root: &PathBuf| log.local.retry_sync(|| log.sys.sync_directory(root.clone())).await;
         let exchanged = async {
             renamed?;
             // Order: a loss of power must not leave two live folders.

@@ -9,6 +9,8 @@ use corelane_core::base::ShardId;
 use corelane_core::limits::LOG_MOVE_STALL_MS_MAX;
 use corelane_core::replication::PartitionKey;
 
+use crate::storage::disk::DiskId;
+
 /// The reason why a move does not begin or go on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MoveError {
@@ -26,9 +28,8 @@ pub enum MoveError {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogMove {
     pub(crate) owner: ShardId,
-    /// The indexes of the data directories.
-    pub(crate) source: usize,
-    pub(crate) target: usize,
+    pub(crate) source: DiskId,
+    pub(crate) target: DiskId,
     /// The bytes per second of the balance that has asked for it.
     pub(crate) rate: Option<u64>,
     /// The size of the log's segments.
@@ -74,13 +75,13 @@ struct Table {
     /// At most one for each target. A cancelled move stays here until its task notices that.
     running: Vec<Running>,
     /// The logs whose copies a crash has interrupted, with their targets.
-    interrupted: Vec<(PartitionKey, usize)>,
+    interrupted: Vec<(PartitionKey, DiskId)>,
 }
 
 #[derive(Debug)]
 struct Running {
     id: MoveId,
-    target: usize,
+    target: DiskId,
     /// The time since its last step.
     idle_ms: u64,
 }
@@ -92,7 +93,7 @@ impl Running {
 }
 
 impl Table {
-    fn may_begin(&self, key: PartitionKey, target: usize) -> bool {
+    fn may_begin(&self, key: PartitionKey, target: DiskId) -> bool {
         self.running.iter().all(|it| it.hangs() && it.id.key != key && it.target != target)
     }
 
@@ -103,7 +104,7 @@ impl Table {
     fn remove(&mut self, key: PartitionKey) -> Option<LogMove> {
         let (number, removed) = self.moves.remove(&key)?;
         self.queue.remove(&number);
-        self.incoming_bytes[removed.target] -= removed.remaining_bytes();
+        self.incoming_bytes[removed.target.index()] -= removed.remaining_bytes();
         Some(removed)
     }
 }
@@ -120,8 +121,8 @@ impl LogMoves {
         (!found.is_switched).then_some((MoveId { key, number }, found))
     }
 
-    pub(crate) fn incoming_bytes(&self, target: usize) -> u64 {
-        self.lock().incoming_bytes.get(target).copied().unwrap_or(0)
+    pub(crate) fn incoming_bytes(&self, target: DiskId) -> u64 {
+        self.lock().incoming_bytes.get(target.index()).copied().unwrap_or(0)
     }
 
     /// Queues a move in place of any other of that log. True if the caller must start a task that takes the
@@ -132,8 +133,8 @@ impl LogMoves {
         table.last_number += 1;
         table.moves.insert(key, (table.last_number, new));
         table.queue.insert(table.last_number, key);
-        table.incoming_bytes.resize(table.incoming_bytes.len().max(new.target + 1), 0);
-        table.incoming_bytes[new.target] += new.remaining_bytes();
+        table.incoming_bytes.resize(table.incoming_bytes.len().max(new.target.index() + 1), 0);
+        table.incoming_bytes[new.target.index()] += new.remaining_bytes();
         table.may_begin(key, new.target)
     }
 
@@ -157,7 +158,7 @@ impl LogMoves {
     }
 
     /// Lets time pass for a running move. Returns its target if it has just begun to hang.
-    pub(crate) fn note_idle(&self, id: MoveId, ms: u64) -> Option<usize> {
+    pub(crate) fn note_idle(&self, id: MoveId, ms: u64) -> Option<DiskId> {
         let table = &mut *self.lock();
         let running = table.find_running(id).filter(|it| !it.hangs())?;
         running.idle_ms += ms;
@@ -177,9 +178,9 @@ impl LogMoves {
             running.idle_ms = 0;
         }
         let (_, found) = table.moves.get_mut(&id.key).filter(|(number, _)| *number == id.number)?;
-        table.incoming_bytes[found.target] -= found.remaining_bytes();
+        table.incoming_bytes[found.target.index()] -= found.remaining_bytes();
         change(found);
-        table.incoming_bytes[found.target] += found.remaining_bytes();
+        table.incoming_bytes[found.target.index()] += found.remaining_bytes();
         Some(*found)
     }
 
@@ -194,11 +195,11 @@ impl LogMoves {
         self.lock().remove(key)
     }
 
-    pub(crate) fn note_interrupted(&self, key: PartitionKey, target: usize) {
+    pub(crate) fn note_interrupted(&self, key: PartitionKey, target: DiskId) {
         self.lock().interrupted.push((key, target));
     }
 
-    pub(crate) fn take_interrupted(&self) -> Vec<(PartitionKey, usize)> {
+    pub(crate) fn take_interrupted(&self) -> Vec<(PartitionKey, DiskId)> {
         std::mem::take(&mut self.lock().interrupted)
     }
 

@@ -8,36 +8,21 @@
 //!
 //! The last two steps are repeated for each segment. Appends go on meanwhile.
 
-use std::cell::Cell;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use corelane_core::base::{FilePosition, Offset};
 use corelane_core::log::names::{FileStage, SegmentFileKind};
-use corelane_core::partition::Segment;
+use corelane_core::partition::Partition;
 use corelane_core::replication::{RefetchStep, RefetchedSegment};
 
-use crate::storage::disk::{SEGMENT_FILES, path_of, remove_all, staged_path_of};
-use crate::storage::log::{PartitionLog, State};
+use crate::storage::disk::{SEGMENT_FILES, remove_all, staged_path_of};
+use crate::storage::local::CleanedSegment;
+use crate::storage::log::{DELETION_FILE, PartitionLog};
+use crate::storage::state::State;
 use crate::sys::{Class, OpenMode, Sys};
-
-/// An empty file in the partition's directory. It outlives the topic's `remote.log.delete.on.disable`.
-const DELETION_FILE: &str = "remote-deletion-requested";
-
-/// Whether the user has given up the log's remote segments.
-pub(in crate::storage) struct DeletionRequest {
-    is_made: Cell<bool>,
-    is_stored: Cell<bool>,
-}
-
-impl DeletionRequest {
-    pub(in crate::storage) async fn read<S: Sys>(sys: &S, directory: &Path) -> io::Result<Self> {
-        let is_stored = sys.read_file(directory.join(DELETION_FILE)).await?.is_some();
-        Ok(Self { is_made: Cell::new(is_stored), is_stored: Cell::new(is_stored) })
-    }
-}
 
 /// The segments that are to precede a log. Its owner must [discard](Self::discard) it at the end.
 pub(crate) struct EarlierSegments<'a, S: Sys> {
@@ -48,72 +33,63 @@ pub(crate) struct EarlierSegments<'a, S: Sys> {
     begun: Vec<Offset>,
     /// The `.log` of the last one, until it has ended.
     file: Option<S::File>,
-    /// Each with the length of its transaction index.
-    ended: Vec<(Segment, u64)>,
+    ended: Vec<CleanedSegment>,
 }
 
-impl<S: Sys> PartitionLog<S> {
-    pub(crate) fn is_deletion_requested(&self) -> bool {
-        self.remote.as_ref().is_some_and(|remote| remote.deletion.is_made.get())
+/// Makes or withdraws the request, and stores that in the background. The next call repeats a failed write.
+pub(crate) fn request_remote_deletion<S: Sys>(log: &Rc<PartitionLog<S>>, is_made: bool) {
+    if log.remote.is_none() {
+        return;
     }
-
-    /// Makes or withdraws the request, and stores that in the background. The next call repeats a failed write.
-    pub(crate) fn request_remote_deletion(self: &Rc<Self>, is_made: bool) {
-        let Some(remote) = &self.remote else { return };
-        remote.deletion.is_made.set(is_made);
-        if remote.deletion.is_stored.get() == is_made || self.state() != State::Serving {
-            return;
+    log.jobs.deletion.is_made.set(is_made);
+    if log.jobs.deletion.is_stored.get() == is_made || log.state() != State::Serving {
+        return;
+    }
+    let this = Rc::clone(log);
+    log.sys.spawn_as(Class::Light, "deletion request", async move {
+        if let Err(error) = store_deletion_request(&this).await {
+            tracing::warn!(partition = %this.name, %error, "{DELETION_FILE} could not be changed; it is tried again");
         }
-        let this = Rc::clone(self);
-        self.sys.spawn_as(Class::Light, "deletion request", async move {
-            if let Err(error) = this.store_deletion_request().await {
-                tracing::warn!(partition = %this.name, %error, "{DELETION_FILE} could not be changed; it is tried again");
-            }
-        });
-    }
+    });
+}
 
-    async fn store_deletion_request(&self) -> io::Result<()> {
-        let _guard = self.maintenance.lock().await;
-        let request = &self.remote_part().deletion;
-        let is_made = request.is_made.get();
-        if !self.is_intact() || request.is_stored.get() == is_made {
-            return Ok(());
-        }
-        let path = self.files.directory().join(DELETION_FILE);
-        if is_made {
-            self.files.open(path, OpenMode::Create).await?;
-        } else {
-            remove_all(&self.sys, [path]).await?;
-        }
-        self.sync_names().await?;
-        request.is_stored.set(is_made);
-        Ok(())
+async fn store_deletion_request<S: Sys>(log: &PartitionLog<S>) -> io::Result<()> {
+    let _maintenance = log.local.maintenance().await;
+    let request = &log.jobs.deletion;
+    let is_made = request.is_made.get();
+    if !log.is_intact() || request.is_stored.get() == is_made {
+        return Ok(());
     }
+    let path = log.local.files.directory().join(DELETION_FILE);
+    if is_made {
+        log.local.files.open(path, OpenMode::Create).await?;
+    } else {
+        remove_all(&log.sys, [path]).await?;
+    }
+    log.local.sync_directory_or_fence().await?;
+    request.is_stored.set(is_made);
+    Ok(())
+}
 
-    /// Whether earlier segments may be written now. They must not take the room of producers.
-    pub(crate) fn takes_earlier_segments(&self) -> bool {
-        self.machine.borrow().lacks_records()
-            && self.state() == State::Serving
-            && self.is_intact()
-            && self.credit.borrow().floor().is_measured()
-            && !self.is_near_floor()
-            && !self.moving.is_copied.get()
-    }
+/// Whether earlier segments may be written now. They must not take the room of producers.
+pub(crate) fn takes_earlier_segments<S: Sys>(log: &PartitionLog<S>) -> bool {
+    log.machine().lacks_records()
+        && log.state() == State::Serving
+        && log.is_intact()
+        && log.local.files.disk().floor().is_measured()
+        && !log.local.is_near_floor()
+        && !log.jobs.moving.is_copied.get()
+}
 
-    /// Ends an interrupted local retention, so that the first segment begins at the local start.
-    pub(crate) async fn settle_local_start(self: &Rc<Self>) -> io::Result<()> {
-        let _guard = self.maintenance.lock().await;
-        if self.is_intact() && self.machine.borrow().lacks_records() {
-            self.remove_unneeded_segments().await?;
-            self.machine.borrow_mut().reclaim_first_segment();
-            self.notify_readers();
-        }
-        Ok(())
+/// Ends an interrupted local retention, so that the first segment begins at the local start.
+pub(crate) async fn settle_local_start<S: Sys>(log: &Rc<PartitionLog<S>>) -> io::Result<()> {
+    let maintenance = log.local.maintenance().await;
+    if log.is_intact() && log.machine().lacks_records() {
+        maintenance.remove_unneeded_segments().await?;
+        log.machine.change(Partition::reclaim_first_segment);
+        log.notify_readers();
     }
-
-    async fn sync_names(&self) -> io::Result<()> {
-        self.writer.sync_directory().await.inspect_err(|error| self.fence("sync", error))
-    }
+    Ok(())
 }
 
 impl<'a, S: Sys> EarlierSegments<'a, S> {
@@ -141,7 +117,7 @@ impl<'a, S: Sys> EarlierSegments<'a, S> {
                 if bytes > 0 {
                     self.write_index(segment.base, SegmentFileKind::TransactionIndex, transaction_index).await?;
                 }
-                self.ended.push((segment, bytes));
+                self.ended.push(CleanedSegment { segment, transaction_index_bytes: bytes });
                 Ok(())
             }
         }
@@ -153,30 +129,12 @@ impl<'a, S: Sys> EarlierSegments<'a, S> {
     /// As above. The log may have got some of them.
     pub(crate) async fn prepend(&mut self) -> io::Result<()> {
         let log = self.log;
-        while let Some((segment, transaction_index_bytes)) = self.ended.pop() {
-            let _guard = log.maintenance.lock().await;
+        while let Some(fetched) = self.ended.pop() {
+            let maintenance = log.local.maintenance().await;
             self.check()?;
-            let base = segment.base;
-            let live = |kind| path_of(log.files.directory(), base, kind);
+            let base = fetched.segment.base;
             log.end_listing();
-            for kind in [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex] {
-                log.sys.rename(self.path(base, kind), live(kind)).await?;
-            }
-            let kind = SegmentFileKind::TransactionIndex;
-            if transaction_index_bytes > 0 {
-                log.sys.rename(self.path(base, kind), live(kind)).await?;
-            } else {
-                remove_all(&log.sys, [live(kind)]).await?;
-            }
-            // Order: a start trusts the indexes of a segment that it finds.
-            log.sync_names().await?;
-            log.sys.rename(self.path(base, SegmentFileKind::Log), live(SegmentFileKind::Log)).await?;
-            // Order: the leader deletes the remote copies once no replica reports a higher local start.
-            log.sync_names().await?;
-            let _write_guard = log.segment_lock.write().await;
-            log.writer.transaction_indexes.replace(&[], base, transaction_index_bytes);
-            log.machine.borrow_mut().prepend(segment);
-            log.interrupt_readers();
+            maintenance.prepend(fetched).await?;
             self.end = base;
             self.begun.pop();
         }
@@ -193,19 +151,19 @@ impl<'a, S: Sys> EarlierSegments<'a, S> {
     }
 
     fn check(&self) -> io::Result<()> {
-        let first = self.log.machine.borrow().segments().first().map(|first| first.base);
-        if self.log.takes_earlier_segments() && first == Some(self.end) {
+        let first = self.log.machine().segments().first().map(|first| first.base);
+        if takes_earlier_segments(self.log) && first == Some(self.end) {
             return Ok(());
         }
         Err(io::Error::other("the log has changed, is being moved, or its disk needs room"))
     }
 
     fn path(&self, base: Offset, kind: SegmentFileKind) -> PathBuf {
-        staged_path_of(self.log.files.directory(), base, kind, FileStage::Cleaned)
+        staged_path_of(self.log.local.files.directory(), base, kind, FileStage::Cleaned)
     }
 
     async fn create(&self, base: Offset, kind: SegmentFileKind) -> io::Result<S::File> {
-        let file = self.log.files.open(self.path(base, kind), OpenMode::Create).await?;
+        let file = self.log.local.files.open(self.path(base, kind), OpenMode::Create).await?;
         self.log.sys.truncate(&file, 0).await?;
         Ok(file)
     }

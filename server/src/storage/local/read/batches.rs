@@ -3,7 +3,6 @@
 
 use std::io;
 use std::ops::Range;
-use std::rc::Rc;
 
 use bytes::Bytes;
 use corelane_coordinators::share::partition::{Content, LogBatch};
@@ -11,15 +10,14 @@ use corelane_core::base::{FilePosition, Offset, ProducerId, Timestamp};
 use corelane_core::compact::CompactCollect;
 use corelane_core::limits::WALK_BYTES;
 use corelane_core::log::aborted::AbortedTransaction;
-use corelane_core::log::names::SegmentFileKind;
 use corelane_core::log::read_plan::{BatchAt, HeaderWalk};
 use corelane_core::partition::Extent;
 use corelane_core::record::BatchHeader;
 use corelane_core::record::header::HEADER_BYTES;
 
 use super::tail_cache::Cached;
-use crate::storage::log::PartitionLog;
-use crate::storage::remote::{Lookup, RemoteQuery};
+use super::{ReadHandle, StoredBatches};
+use crate::storage::local::locks::Segments;
 use crate::sys::Sys;
 
 /// Selects the batches of a [`BatchList`].
@@ -33,7 +31,7 @@ pub(crate) struct BatchQuery {
 
 /// The place of listed batches.
 pub(crate) enum Place<File> {
-    File(File, Cached, FilePosition),
+    Local(StoredBatches<File>),
     /// A part of the remote cache, which must be copied or dropped soon.
     Remote(Bytes),
 }
@@ -58,6 +56,36 @@ pub(crate) struct BatchList<File> {
 }
 
 impl<File> BatchList<File> {
+    pub(in crate::storage) fn empty_at(offset: Offset) -> Self {
+        Self {
+            file: None,
+            cached: Cached::No,
+            remote: None,
+            is_pending: false,
+            batches: Vec::new(),
+            transactional: Vec::new(),
+            position: FilePosition(0),
+            end: offset,
+            bytes: 0,
+            has_jump: false,
+        }
+    }
+
+    /// Fills an empty list with downloaded batches, which are verified already.
+    pub(in crate::storage) fn add_remote(
+        &mut self,
+        query: &BatchQuery,
+        batches: Bytes,
+        aborted: &[AbortedTransaction],
+    ) {
+        let mut walk = HeaderWalk::new(&batches, FilePosition(0));
+        while let Some(Ok((at, header))) = walk.next_header()
+            && self.add(query, at, &header)
+        {}
+        self.mark_aborted(aborted);
+        self.remote = Some(batches);
+    }
+
     pub(crate) fn batches(&self) -> &[LogBatch] {
         &self.batches
     }
@@ -72,12 +100,12 @@ impl<File> BatchList<File> {
             Some(remote) => Place::Remote(
                 remote.slice(usize::try_from(position.0).ok()?..usize::try_from(position.0 + bytes).ok()?),
             ),
-            None => Place::File(self.file?, self.cached, position),
+            None => Place::Local(StoredBatches { file: self.file?, position, cached: self.cached }),
         };
         (bytes > 0).then_some((place, bytes))
     }
 
-    fn skip_to(&mut self, end: Offset) {
+    pub(in crate::storage) fn skip_to(&mut self, end: Offset) {
         if self.end < end {
             let offsets = std::mem::replace(&mut self.end, end)..end;
             self.batches.push(LogBatch { offsets, content: Content::Removed, bytes: 0, timestamp: Timestamp(-1) });
@@ -146,45 +174,24 @@ fn is_plausible(header: &BatchHeader) -> bool {
     header.is_legacy() || (has_count && (is_marker || !header.attributes().is_control()))
 }
 
-impl<S: Sys> PartitionLog<S> {
-    /// The first offset that a consumer may not see.
-    pub(crate) fn visible_end(&self, committed_only: bool) -> Offset {
-        let machine = self.machine.borrow();
-        if committed_only { machine.last_stable_offset() } else { machine.high_watermark() }
-    }
-
-    /// Lists visible batches. The list is empty if the first offset is outside the log.
-    pub(crate) async fn list_batches(self: &Rc<Self>, query: &BatchQuery) -> io::Result<BatchList<S::File>> {
-        let _read_guard = self.segment_lock.read().await;
-        let mut from = query.offsets.start;
-        let visible_end = self.visible_end(query.committed_only);
-        let mut list = BatchList {
-            file: None,
-            cached: Cached::No,
-            remote: None,
-            is_pending: false,
-            batches: Vec::new(),
-            transactional: Vec::new(),
-            position: FilePosition(0),
-            end: from,
-            bytes: 0,
-            has_jump: false,
-        };
-        if self.machine.borrow().is_remote(from) {
-            match Box::pin(self.list_remote(query, visible_end, &mut list)).await? {
-                Some(local) => from = local,
-                None => return Ok(list),
-            }
-        }
+impl<S: Sys> Segments<S> {
+    /// Completes an empty list with the local batches from `from` on that lie below `visible_end`.
+    pub(in crate::storage) async fn list_batches(
+        &self,
+        query: &BatchQuery,
+        from: Offset,
+        visible_end: Offset,
+        mut list: BatchList<S::File>,
+    ) -> io::Result<BatchList<S::File>> {
         let Ok(mut next) = self.machine.borrow().locate(from) else { return Ok(list) };
         while let Some(extent) = next {
             // No checksum covers the offsets of a batch. Wrong ones would make healthy records look removed.
-            let high_watermark = self.visible_end(false);
+            let high_watermark = self.machine.borrow().high_watermark();
             let segment_end = {
                 let machine = self.machine.borrow();
                 machine.next_extent(extent.segment).map_or(machine.end_for_followers(), |next| next.segment)
             };
-            let file = self.files.segment_file(extent.segment, SegmentFileKind::Log).await?;
+            let file = self.open(extent.segment).await?;
             let found = self.find_batch(&file, extent, from).await?;
             let Some(first) = found.filter(|first| first.base_offset < visible_end) else {
                 let last = found.map_or(FilePosition(extent.visible_bytes), |first| first.position);
@@ -236,39 +243,10 @@ impl<S: Sys> PartitionLog<S> {
                 let aborted = self.aborted(extent.segment, from, list.end).await?;
                 list.mark_aborted(&aborted);
             }
-            return Ok(BatchList { file: Some(file), cached, position: first.position, ..list });
+            return Ok(BatchList { file: Some(file.file), cached, position: first.position, ..list });
         }
         list.skip_to(visible_end);
         Ok(list)
-    }
-
-    /// Lists remote batches, which are verified already. Returns the local offset at which the list begins instead, if
-    /// compaction has left none.
-    async fn list_remote(
-        self: &Rc<Self>,
-        query: &BatchQuery,
-        end: Offset,
-        list: &mut BatchList<S::File>,
-    ) -> io::Result<Option<Offset>> {
-        let aborted_max = query.committed_only.then_some(usize::MAX);
-        let mut remote = RemoteQuery { offset: query.offsets.start, end, bytes_max: query.bytes_max, aborted_max };
-        match self.find_remote(&mut remote).await? {
-            Lookup::Found(records, aborted) => {
-                // After an eviction the list stays empty, and the next one starts a download.
-                let Some(batches) = records.bytes() else { return Ok(None) };
-                let mut walk = HeaderWalk::new(&batches, FilePosition(0));
-                while let Some(Ok((at, header))) = walk.next_header()
-                    && list.add(query, at, &header)
-                {}
-                list.mark_aborted(&aborted.unwrap_or_default());
-                list.remote = Some(batches);
-            }
-            Lookup::Local => return Ok(Some(remote.offset)),
-            Lookup::Hidden => list.skip_to(remote.offset.min(end)),
-            Lookup::Pending => list.is_pending = true,
-            Lookup::Failed(failure) => return Err(io::Error::other(failure)),
-        }
-        Ok(None)
     }
 
     /// Tells damage from compaction: a batch with a wrong base offset leaves a gap on one side, and overlaps on the
@@ -276,7 +254,7 @@ impl<S: Sys> PartitionLog<S> {
     /// position of the first that may be wrong. `offsets` ends with the extent.
     async fn find_disorder(
         &self,
-        file: &S::File,
+        file: &ReadHandle<S::File>,
         extent: Extent,
         offsets: Range<Offset>,
         last: FilePosition,
@@ -303,7 +281,7 @@ impl<S: Sys> PartitionLog<S> {
     /// that will be sent from the file are not copied here.
     async fn visit_headers(
         &self,
-        file: &S::File,
+        file: &ReadHandle<S::File>,
         cached: &Cached,
         first: BatchAt,
         end: FilePosition,
@@ -317,7 +295,7 @@ impl<S: Sys> PartitionLog<S> {
             let chunk_bytes = left.min(if is_large { HEADER_BYTES } else { WALK_BYTES });
             let chunk = match self.tail.cache.read(cached, position, chunk_bytes) {
                 Some(chunk) => chunk,
-                None => self.sys.read_at(file, position, chunk_bytes).await?,
+                None => self.read(file, position, chunk_bytes).await?,
             };
             let mut walk = HeaderWalk::new(&chunk, position);
             while let Some(next) = walk.next_header() {

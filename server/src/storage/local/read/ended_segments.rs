@@ -1,11 +1,13 @@
-//! Gathers the files of an ended segment for its upload.
+//! Reads ended segments for their upload, and for the comparison with their remote copies.
 
 use std::io;
+use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use corelane_core::base::{FilePosition, Offset, Timestamp, Uuid};
+use corelane_core::base::{FilePosition, NodeId, Offset, Timestamp, Uuid};
 use corelane_core::log::ProducerStates;
+use corelane_core::log::aborted::parse;
 use corelane_core::log::index::{OffsetIndex, TimeIndex};
 use corelane_core::log::names::SegmentFileKind;
 use corelane_core::log::recovery::{IndexFiles, ScanDepth, SegmentScan};
@@ -13,11 +15,13 @@ use corelane_core::partition::Segment;
 use corelane_core::record::{BatchHeader, EndMarker};
 use corelane_core::remote::manifest::SegmentIndexes;
 use corelane_core::remote::outcomes::later_commits;
+use corelane_core::remote::read_back::{Digest, LocalRecords};
 use corelane_core::remote::segment::{RemoteSegment, SegmentState};
 
 use crate::storage::disk::path_of;
+use crate::storage::local::LocalLog;
+use crate::storage::local::locks::Maintenance;
 use crate::storage::local::recovery::segment_scan::scan_batches;
-use crate::storage::log::PartitionLog;
 use crate::sys::{OpenMode, Sys};
 
 /// A segment that is ready for its upload. The file stays readable if the log removes it meanwhile.
@@ -30,7 +34,7 @@ pub(crate) struct SegmentCopy<S: Sys> {
 /// A producer snapshot, and the offset that it is of.
 pub(crate) type Snapshot = (Offset, Bytes);
 
-impl<S: Sys> PartitionLog<S> {
+impl<S: Sys> LocalLog<S> {
     /// Reads `local`, which ends at `end`. `earlier` is the snapshot of the last upload, which spares a long replay if
     /// snapshots are missing.
     ///
@@ -41,6 +45,7 @@ impl<S: Sys> PartitionLog<S> {
         local: Segment,
         end: Offset,
         id: Uuid,
+        broker: NodeId,
         earlier: Option<Snapshot>,
     ) -> io::Result<SegmentCopy<S>> {
         let (epochs, mut all_epochs) = {
@@ -50,7 +55,7 @@ impl<S: Sys> PartitionLog<S> {
         all_epochs.truncate_to(end);
         let producer_snapshot = self.snapshot_at(end, earlier).await?;
         // No segment is removed or moved meanwhile, so a missing transaction index means that there is none.
-        let _guard = self.maintenance.lock().await;
+        let maintenance = self.maintenance().await;
         if !self.has_segment(&local) {
             return Err(io::Error::new(io::ErrorKind::NotFound, "the segment has changed or is deleted"));
         }
@@ -58,7 +63,7 @@ impl<S: Sys> PartitionLog<S> {
         let offsets = self.read_whole(local.base, SegmentFileKind::OffsetIndex).await?;
         let times = self.read_whole(local.base, SegmentFileKind::TimeIndex).await?;
         let transactions = self.read_transaction_index(local.base).await?;
-        let aborted_later = self.aborted(end, end, end).await?;
+        let aborted_later = maintenance.aborted(end, end, end).await?;
         let snapshot = producer_snapshot.clone();
         let prepare = move || (without_padding(local, &offsets, &times), later_commits(&snapshot, end, &aborted_later));
         let ((offsets, times), later_commits) = self.sys.spawn_blocking(prepare).await;
@@ -69,7 +74,7 @@ impl<S: Sys> PartitionLog<S> {
             start: local.base,
             end,
             max_timestamp: if has_timestamps { local.largest.timestamp } else { self.sys.modified(&file)? },
-            broker: self.node,
+            broker,
             event_time: self.sys.wall(),
             epochs,
             bytes: local.bytes,
@@ -82,20 +87,20 @@ impl<S: Sys> PartitionLog<S> {
         Ok(SegmentCopy { segment, file, indexes })
     }
 
-    pub(crate) fn has_segment(&self, segment: &Segment) -> bool {
+    fn has_segment(&self, segment: &Segment) -> bool {
         let machine = self.machine.borrow();
         let segments = machine.segments();
         segments.binary_search_by_key(&segment.base, |it| it.base).is_ok_and(|index| segments[index] == *segment)
     }
 
-    pub(in crate::storage) async fn read_transaction_index(&self, base: Offset) -> io::Result<Option<Bytes>> {
-        let Some(bytes) = self.writer.transaction_indexes.bytes_of(base) else { return Ok(None) };
+    async fn read_transaction_index(&self, base: Offset) -> io::Result<Option<Bytes>> {
+        let Some(bytes) = self.transaction_indexes.bytes_of(base) else { return Ok(None) };
         let index = self.open_own(base, SegmentFileKind::TransactionIndex).await?;
         self.sys.read_at(&index, FilePosition(0), usize::try_from(bytes).map_err(io::Error::other)?).await.map(Some)
     }
 
     /// Walks over the batches of an ended segment, without verifying their checksums.
-    pub(in crate::storage) async fn walk_batches(
+    async fn walk_batches(
         &self,
         segment: &Segment,
         mut on_batch: &mut dyn FnMut(&BatchHeader, Option<EndMarker>),
@@ -135,20 +140,8 @@ impl<S: Sys> PartitionLog<S> {
         Ok(self.sys.spawn_blocking(parse).await)
     }
 
-    /// Writes the snapshot at the start of a segment, if it is missing. Once the earlier segments are gone, no other
-    /// file knows the transactions that began in them.
-    pub(in crate::storage) async fn restore_snapshot(&self, base: Offset) -> io::Result<()> {
-        if self.stored_snapshot(base).await?.is_none() {
-            let contents = self.snapshot_at(base, None).await?;
-            let path = path_of(self.files.directory(), base, SegmentFileKind::ProducerSnapshot);
-            self.files.retry_opening(|| self.sys.replace_file(&path, contents.clone())).await?;
-            self.writer.producer_snapshots.add(base);
-        }
-        Ok(())
-    }
-
-    /// The producers as of `end`, where a segment begins. Older releases kept only three snapshots, and a full disk can
-    /// cost one. The headers of the batches since the last snapshot replace it then.
+    /// The producers as of `end`, where a segment begins. An old data directory has only three snapshots, and a full
+    /// disk can cost one. The headers of the batches since the last snapshot replace it then.
     async fn snapshot_at(&self, end: Offset, earlier: Option<Snapshot>) -> io::Result<Bytes> {
         if let Some((bytes, _)) = self.stored_snapshot(end).await? {
             return Ok(bytes);
@@ -178,6 +171,28 @@ impl<S: Sys> PartitionLog<S> {
         }
         Ok(self.sys.spawn_blocking(move || producers.to_snapshot()).await)
     }
+
+    /// Describes the records at `offsets`, which lie in ended segments. The caller must check afterwards that none of
+    /// them was removed meanwhile.
+    pub(crate) async fn local_records(&self, offsets: Range<Offset>) -> io::Result<LocalRecords> {
+        let (segments, epochs) = {
+            let machine = self.machine.borrow();
+            let all = machine.segments();
+            let first = all.partition_point(|it| it.base <= offsets.start).saturating_sub(1);
+            let segments: Vec<Segment> = all[first..].iter().take_while(|it| it.base < offsets.end).copied().collect();
+            (segments, machine.epochs().clone())
+        };
+        let mut digest = Digest::of(offsets.clone());
+        let mut aborted = Vec::new();
+        for segment in &segments {
+            self.walk_batches(segment, &mut |header, _| digest.add(header)).await?;
+            let index = self.read_transaction_index(segment.base).await?.unwrap_or_default();
+            aborted.extend(parse(&index).filter(|it| offsets.contains(&it.last_offset)));
+        }
+        let last = segments.last().map_or(offsets.end, |last| last.base);
+        let aborted_later = self.find_aborted(last, offsets.end, offsets.end, usize::MAX).await?.unwrap_or_default();
+        Ok(LocalRecords { digest, aborted, aborted_later, epochs })
+    }
 }
 
 /// A crash of Kafka can leave zeros behind the entries.
@@ -185,4 +200,18 @@ fn without_padding(local: Segment, offsets: &Bytes, times: &Bytes) -> (Bytes, By
     let offset_entries = OffsetIndex::new(local.base, offsets).ascending_prefix(FilePosition(local.bytes));
     let time_entries = TimeIndex::new(local.base, times).ascending_prefix(Offset(i64::MAX));
     (offsets.slice(..offset_entries.bytes().len()), times.slice(..time_entries.bytes().len()))
+}
+
+impl<S: Sys> Maintenance<S> {
+    /// Writes the snapshot at the start of a segment, if it is missing. Once the earlier segments are gone, no other
+    /// file knows the transactions that began in them.
+    pub(in crate::storage) async fn restore_snapshot(&self, base: Offset) -> io::Result<()> {
+        if self.stored_snapshot(base).await?.is_none() {
+            let contents = self.snapshot_at(base, None).await?;
+            let path = path_of(self.files.directory(), base, SegmentFileKind::ProducerSnapshot);
+            self.files.retry_opening(|| self.sys.replace_file(&path, contents.clone())).await?;
+            self.producer_snapshots.add(base);
+        }
+        Ok(())
+    }
 }

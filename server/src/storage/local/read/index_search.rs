@@ -11,12 +11,12 @@ use corelane_core::log::index::{
 };
 use corelane_core::log::names::SegmentFileKind;
 
-use crate::storage::log::PartitionLog;
+use crate::storage::local::locks::Segments;
 use crate::sys::Sys;
 
-impl<S: Sys> PartitionLog<S> {
+impl<S: Sys> Segments<S> {
     /// Where the scan for an offset begins.
-    pub(in crate::storage) async fn scan_start(&self, segment: Offset, offset: Offset) -> io::Result<FilePosition> {
+    pub(super) async fn scan_start(&self, segment: Offset, offset: Offset) -> io::Result<FilePosition> {
         let precedes = |entry: OffsetEntry| entry.offset <= offset;
         if let Some(start) = self.in_memory(segment, |index| Some(index.offsets_for(precedes)?.walk_start(offset))) {
             return Ok(start);
@@ -27,11 +27,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// The last indexed batch that begins at or before `bound`.
-    pub(in crate::storage) async fn indexed_before(
-        &self,
-        segment: Offset,
-        bound: FilePosition,
-    ) -> io::Result<Option<OffsetEntry>> {
+    pub(super) async fn indexed_before(&self, segment: Offset, bound: FilePosition) -> io::Result<Option<OffsetEntry>> {
         let precedes = |entry: OffsetEntry| entry.position <= bound;
         if let Some(entry) = self.in_memory(segment, |index| Some(index.offsets_for(precedes)?.at_or_before(bound))) {
             return Ok(entry);
@@ -42,7 +38,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// The offset where the scan for the first record at or after a time begins.
-    pub(in crate::storage) async fn time_scan_start(&self, segment: Offset, time: Timestamp) -> io::Result<Offset> {
+    pub(super) async fn time_scan_start(&self, segment: Offset, time: Timestamp) -> io::Result<Offset> {
         let precedes = |entry: TimeEntry| entry.timestamp <= time;
         if let Some(start) = self.in_memory(segment, |index| Some(index.times_for(precedes)?.walk_start(time))) {
             return Ok(start);

@@ -1,4 +1,7 @@
 //! Finds and reads the records in the segments of a log.
+//!
+//! A lookup goes from an index to a scan over the headers of a few batches ([`search`]). Data in the page cache is
+//! read at once, other data off the shard.
 
 pub(super) mod batches;
 pub(super) mod ended_segments;
@@ -7,3 +10,120 @@ pub(super) mod search;
 pub(super) mod tail;
 pub(super) mod tail_cache;
 pub(super) mod times;
+
+use std::io;
+
+use bytes::{Bytes, BytesMut};
+use corelane_core::base::{FilePosition, Offset, Timestamp};
+use corelane_core::log::names::SegmentFileKind;
+
+use self::tail_cache::{Cached, TailCache};
+use super::LocalLog;
+use super::locks::Segments;
+use crate::sys::{OpenMode, Sys};
+
+/// An open file of a log. Only its [`LocalLog::read`] can read it.
+pub(in crate::storage) struct ReadHandle<File> {
+    pub(super) file: File,
+}
+
+/// The place of batches that a lookup has found. Any shard can read them, also after their segment is removed.
+pub struct StoredBatches<File> {
+    file: File,
+    position: FilePosition,
+    cached: Cached,
+}
+
+impl<File> StoredBatches<File> {
+    /// The position of the first batch in its segment.
+    pub(crate) fn position(&self) -> FilePosition {
+        self.position
+    }
+
+    /// Reads the first `len` bytes, from the shard's memory if it has them.
+    pub(in crate::storage) async fn read<S: Sys<File = File>>(
+        &self,
+        sys: &S,
+        cache: &TailCache,
+        len: usize,
+    ) -> io::Result<Bytes> {
+        match cache.read(&self.cached, self.position, len) {
+            Some(bytes) => Ok(bytes),
+            None => sys.read_at(&self.file, self.position, len).await,
+        }
+    }
+
+    /// The file and the position, for `sendfile`.
+    pub(crate) fn into_file(self) -> (File, FilePosition) {
+        (self.file, self.position)
+    }
+
+    /// Whether memory had the batches when they were found.
+    pub(crate) fn was_cached(&self) -> bool {
+        !matches!(self.cached, Cached::No)
+    }
+
+    /// Reads them from their file from now on, and frees a lent copy.
+    pub(crate) fn forget_cached(&mut self) {
+        self.cached = Cached::No;
+    }
+
+    /// The same place, without the copy in memory.
+    pub(crate) fn uncached(&self) -> Self
+    where
+        File: Clone,
+    {
+        Self { file: self.file.clone(), position: self.position, cached: Cached::No }
+    }
+}
+
+impl TailCache {
+    /// Whether [`copy_batches`](Self::copy_batches) would succeed now.
+    pub(crate) fn has_batches<File>(&self, batches: &StoredBatches<File>, len: usize) -> bool {
+        self.has(&batches.cached, batches.position, len)
+    }
+
+    /// Appends the first `len` bytes. Returns false, and appends nothing, if they are not all in memory.
+    pub(crate) fn copy_batches<File>(&self, batches: &StoredBatches<File>, len: usize, to: &mut BytesMut) -> bool {
+        self.copy(&batches.cached, batches.position, len, to)
+    }
+
+    /// Gives the reads of one message to another shard their first bytes, as far as the bounds allow.
+    pub(crate) fn lend_batches<'a, File: 'a>(&self, reads: impl Iterator<Item = (&'a mut StoredBatches<File>, u64)>) {
+        self.lend(reads.map(|(batches, len)| (&mut batches.cached, batches.position, len)));
+    }
+}
+
+impl<S: Sys> Segments<S> {
+    /// Opens the `.log` of the segment at `base`.
+    pub(in crate::storage) async fn open(&self, base: Offset) -> io::Result<ReadHandle<S::File>> {
+        Ok(ReadHandle { file: self.files.segment_file(base, SegmentFileKind::Log).await? })
+    }
+
+    /// The time of the last write to a segment.
+    pub(in crate::storage) async fn modified(&self, base: Offset) -> io::Result<Timestamp> {
+        self.sys.modified(&self.open(base).await?.file)
+    }
+}
+
+impl<S: Sys> LocalLog<S> {
+    /// Opens any file in the log's folder for a copy, and does not keep it open. `None` if it is gone.
+    pub(in crate::storage) async fn open_for_copy(&self, name: &str) -> io::Result<Option<ReadHandle<S::File>>> {
+        match self.files.open(self.files.directory().join(name), OpenMode::Read).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            opened => Ok(Some(ReadHandle { file: opened? })),
+        }
+    }
+
+    pub(in crate::storage) fn file_bytes(&self, handle: &ReadHandle<S::File>) -> io::Result<u64> {
+        self.sys.len(&handle.file)
+    }
+
+    pub(in crate::storage) async fn read_batches(
+        &self,
+        batches: &StoredBatches<S::File>,
+        len: usize,
+    ) -> io::Result<Bytes> {
+        batches.read(&self.sys, &self.tail.cache, len).await
+    }
+}

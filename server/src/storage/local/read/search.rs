@@ -7,13 +7,25 @@ use corelane_core::base::{FilePosition, Offset};
 use corelane_core::fetch_session::Wanted;
 use corelane_core::limits::WALK_BYTES;
 use corelane_core::log::aborted::AbortedTransaction;
-use corelane_core::log::names::SegmentFileKind;
 use corelane_core::log::read_plan::{BatchAt, HeaderWalk};
 use corelane_core::partition::Extent;
 use corelane_core::record::BatchHeader;
 
-use crate::storage::log::{PartitionLog, Range};
+use super::{ReadHandle, StoredBatches};
+use crate::storage::local::locks::Segments;
 use crate::sys::Sys;
+
+/// Where to read records: whole batches of one segment.
+pub struct Range<File> {
+    /// They begin with the batch that has the requested offset.
+    pub batches: StoredBatches<File>,
+    /// Visible bytes of the segment from there on.
+    pub bytes: u64,
+    /// Bytes of the whole batches that fit the reader's limit for this partition, at least one batch.
+    pub whole_bytes: u64,
+    /// Bytes of the first batch.
+    pub first_bytes: u64,
+}
 
 /// The end of the log for a reader of committed data.
 #[derive(Clone, Copy)]
@@ -34,7 +46,7 @@ pub(in crate::storage) struct FoundRange<S: Sys> {
     pub(in crate::storage) aborted: Option<Vec<AbortedTransaction>>,
 }
 
-impl<S: Sys> PartitionLog<S> {
+impl<S: Sys> Segments<S> {
     /// Finds the whole batches from the requested offset on. Compaction may have removed that offset; then they begin
     /// with the next one that is there. With `stable`, only batches below that end are found, with the aborted
     /// transactions among them.
@@ -52,7 +64,7 @@ impl<S: Sys> PartitionLog<S> {
         let mut is_first = true;
         while let Some(extent) = next {
             let segment = extent.segment;
-            let file = self.files.segment_file(segment, SegmentFileKind::Log).await?;
+            let file = self.open(segment).await?;
             if let Some(batch) = self.find_batch(&file, extent, offset).await? {
                 let position = batch.position;
                 let visible = FilePosition(extent.visible_bytes);
@@ -84,7 +96,8 @@ impl<S: Sys> PartitionLog<S> {
                 };
                 let goes_on = later.is_some_and(|later| stable.is_none_or(|stable| later < stable.offset));
                 let cached = self.cached(segment, &file, position, whole_bytes);
-                let range = Range { file, position, bytes, whole_bytes, first_bytes: batch.end.0 - position.0, cached };
+                let batches = StoredBatches { file: file.file, position, cached };
+                let range = Range { batches, bytes, whole_bytes, first_bytes: batch.end.0 - position.0 };
                 return Ok(Some(FoundRange { range, goes_on, aborted }));
             }
             next = self.machine.borrow().next_extent(segment);
@@ -97,7 +110,7 @@ impl<S: Sys> PartitionLog<S> {
     /// cached in memory.
     pub(in crate::storage) async fn find_batch(
         &self,
-        file: &S::File,
+        file: &ReadHandle<S::File>,
         extent: Extent,
         offset: Offset,
     ) -> io::Result<Option<BatchAt>> {
@@ -114,7 +127,7 @@ impl<S: Sys> PartitionLog<S> {
     /// and the offset behind them, unless all batches fit.
     async fn whole_batches(
         &self,
-        file: &S::File,
+        file: &ReadHandle<S::File>,
         extent: Extent,
         first: BatchAt,
         end: FilePosition,
@@ -130,9 +143,9 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Scans the headers of the batches from `from` to `end`, and returns the first batch that is `wanted`.
-    pub(in crate::storage) async fn scan_headers(
+    pub(super) async fn scan_headers(
         &self,
-        file: &S::File,
+        file: &ReadHandle<S::File>,
         from: FilePosition,
         end: FilePosition,
         mut wanted: impl FnMut(&BatchAt, &BatchHeader) -> bool,
@@ -140,7 +153,7 @@ impl<S: Sys> PartitionLog<S> {
         let mut position = from;
         while position < end {
             let left = usize::try_from(end.0 - position.0).unwrap_or(usize::MAX);
-            let chunk = self.sys.read_at(file, position, left.min(WALK_BYTES)).await?;
+            let chunk = self.read(file, position, left.min(WALK_BYTES)).await?;
             let mut walk = HeaderWalk::new(&chunk, position);
             while let Some(next) = walk.next_header() {
                 let (batch, header) = next.map_err(|damaged| self.damaged(damaged.position))?;

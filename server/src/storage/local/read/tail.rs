@@ -20,8 +20,9 @@ use corelane_core::base::{FilePosition, Offset};
 use corelane_core::limits::{SEND_FILE_BYTES_MIN, TAIL_WRITE_BYTES_MAX};
 use corelane_core::record::StampedBatch;
 
+use super::ReadHandle;
 use super::tail_cache::{Cached, TailCache, WriteNumber};
-use crate::storage::log::PartitionLog;
+use crate::storage::local::LocalLog;
 use crate::sys::Sys;
 
 /// Consecutive writes at the end of a segment.
@@ -41,12 +42,12 @@ pub(in crate::storage) struct Tail {
 }
 
 impl Tail {
-    pub(in crate::storage) fn new(cache: Rc<TailCache>) -> Self {
+    pub(in crate::storage::local) fn new(cache: Rc<TailCache>) -> Self {
         Self { cache, run: Cell::new(None), credit_bytes: Cell::new(0) }
     }
 
     /// Must see every write of the log.
-    pub(in crate::storage) fn note_write(
+    pub(in crate::storage::local) fn note_write(
         &self,
         segment: Offset,
         position: FilePosition,
@@ -64,12 +65,12 @@ impl Tail {
     }
 
     /// Must precede any other change of the segment's bytes.
-    pub(in crate::storage) fn forget(&self) {
+    pub(in crate::storage::local) fn forget(&self) {
         self.run.set(None);
     }
 }
 
-impl<S: Sys> PartitionLog<S> {
+impl<S: Sys> LocalLog<S> {
     /// Notes a reader that is `behind_bytes` from the end, and will come again.
     pub(crate) fn note_reader(&self, behind_bytes: u64) {
         if behind_bytes < SEND_FILE_BYTES_MIN {
@@ -77,18 +78,18 @@ impl<S: Sys> PartitionLog<S> {
         }
     }
 
-    /// Where memory may have these bytes of a segment. `file` is its `.log`.
-    pub(in crate::storage) fn cached(
+    /// Where memory may have these bytes of a segment. `handle` has its `.log`.
+    pub(super) fn cached(
         &self,
         segment: Offset,
-        file: &S::File,
+        handle: &ReadHandle<S::File>,
         position: FilePosition,
         len: u64,
     ) -> Cached {
         let covers = |run: &Run| run.segment == segment && run.start <= position && len < SEND_FILE_BYTES_MIN;
         let Some(run) = self.tail.run.get().filter(covers) else { return Cached::No };
         let cached = Cached::InRing(self.sys.shard(), run.newest);
-        self.sys.audit_cache(file, position, || self.tail.cache.read(&cached, position, len as usize));
+        self.sys.audit_cache(&handle.file, position, || self.tail.cache.read(&cached, position, len as usize));
         cached
     }
 }

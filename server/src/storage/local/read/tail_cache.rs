@@ -20,11 +20,11 @@ use corelane_core::limits::{
 
 /// Counts the writes of one cache.
 #[derive(Clone, Copy)]
-pub(crate) struct WriteNumber(u64);
+pub(in crate::storage) struct WriteNumber(u64);
 
 /// Where the bytes of a planned read may be found besides their file.
 #[derive(Default)]
-pub(crate) enum Cached {
+pub(in crate::storage) enum Cached {
     #[default]
     No,
     /// In the cache of that shard: in this write and those before it, unless they are overwritten by now.
@@ -91,7 +91,7 @@ impl TailCache {
     }
 
     /// Adds a write of `len` bytes. `previous` must end at `file_position` of the same file.
-    pub(in crate::storage) fn push<'a>(
+    pub(in crate::storage::local) fn push<'a>(
         &self,
         previous: Option<WriteNumber>,
         file_position: FilePosition,
@@ -113,7 +113,7 @@ impl TailCache {
 
     /// Appends the first `len` bytes of a read that was planned at `position`. Returns false, and appends nothing, if
     /// they are not all in memory.
-    pub(crate) fn copy(&self, cached: &Cached, position: FilePosition, len: usize, to: &mut BytesMut) -> bool {
+    pub(super) fn copy(&self, cached: &Cached, position: FilePosition, len: usize, to: &mut BytesMut) -> bool {
         match cached {
             Cached::InRing(shard, newest) if *shard == self.shard => {
                 let ring = &mut *self.ring.borrow_mut();
@@ -129,7 +129,7 @@ impl TailCache {
     }
 
     /// Whether [`copy`](Self::copy) would succeed now.
-    pub(crate) fn has(&self, cached: &Cached, position: FilePosition, len: usize) -> bool {
+    pub(super) fn has(&self, cached: &Cached, position: FilePosition, len: usize) -> bool {
         match cached {
             Cached::InRing(shard, newest) => {
                 *shard == self.shard && self.ring.borrow_mut().find(*newest, position, len).is_some()
@@ -140,13 +140,13 @@ impl TailCache {
     }
 
     /// As [`copy`](Self::copy), into a new buffer.
-    pub(crate) fn read(&self, cached: &Cached, position: FilePosition, len: usize) -> Option<Bytes> {
+    pub(in crate::storage::local) fn read(&self, cached: &Cached, position: FilePosition, len: usize) -> Option<Bytes> {
         let mut bytes = BytesMut::with_capacity(if matches!(cached, Cached::No) { 0 } else { len });
         self.copy(cached, position, len, &mut bytes).then(|| bytes.freeze())
     }
 
     /// Gives the reads of one message their bytes, as far as the bounds allow.
-    pub(crate) fn lend<'a>(&self, reads: impl Iterator<Item = (&'a mut Cached, FilePosition, u64)>) {
+    pub(super) fn lend<'a>(&self, reads: impl Iterator<Item = (&'a mut Cached, FilePosition, u64)>) {
         let reads = reads.filter(|(cached, ..)| matches!(cached, Cached::InRing(..)));
         let mut reads: Vec<_> = reads.map(|(cached, position, len)| (cached, position, len as usize)).collect();
         if reads.is_empty() {

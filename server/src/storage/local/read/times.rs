@@ -4,7 +4,7 @@
 //! result is the offset of a record.
 //!
 //! Sarama before 1.45.1 leaves the maximum timestamp out of the headers of compressed batches ([`hides_its_times`]),
-//! and earlier releases stored these headers as they came. A segment of such batches alone has an empty time index.
+//! and old data directories have these headers as they came. A segment of such batches alone has an empty time index.
 //! Their base timestamps are right, so they are found by those, on the assumption that their records are in order of
 //! time.
 
@@ -12,7 +12,6 @@ use std::cell::Cell;
 use std::io;
 
 use corelane_core::base::{FilePosition, Offset, Timestamp};
-use corelane_core::log::names::SegmentFileKind;
 use corelane_core::log::read_plan::BatchAt;
 use corelane_core::partition::Extent;
 use corelane_core::record::header::HEADER_BYTES;
@@ -20,10 +19,11 @@ use corelane_core::record::search::{FoundRecord, first_at_or_after, max_timestam
 use corelane_core::record::validate::hides_its_times;
 use corelane_core::record::{Batch, BatchHeader, Codec, PayloadError};
 
-use crate::storage::log::PartitionLog;
+use super::ReadHandle;
+use crate::storage::local::locks::Segments;
 use crate::sys::Sys;
 
-impl<S: Sys> PartitionLog<S> {
+impl<S: Sys> Segments<S> {
     /// The first record below `end` whose timestamp is at or after `time`.
     pub(in crate::storage) async fn find_time(&self, time: Timestamp, end: Offset) -> io::Result<Option<FoundRecord>> {
         let segments: Vec<(Offset, Timestamp)> = {
@@ -55,16 +55,16 @@ impl<S: Sys> PartitionLog<S> {
         Ok(self.first_header(next).await?.is_none_or(|header| header.base_timestamp() >= time))
     }
 
-    async fn first_header(&self, segment: Offset) -> io::Result<Option<BatchHeader>> {
-        let file = self.files.segment_file(segment, SegmentFileKind::Log).await?;
-        Ok(BatchHeader::parse_stored(&self.sys.read_at(&file, FilePosition(0), HEADER_BYTES).await?))
+    pub(in crate::storage) async fn first_header(&self, segment: Offset) -> io::Result<Option<BatchHeader>> {
+        let file = self.open(segment).await?;
+        Ok(BatchHeader::parse_stored(&self.read(&file, FilePosition(0), HEADER_BYTES).await?))
     }
 
     async fn find_time_in(&self, segment: Offset, time: Timestamp) -> io::Result<Option<FoundRecord>> {
         let Some(Extent { visible_bytes, .. }) = self.machine.borrow().extent_of(segment) else {
             return Ok(None);
         };
-        let file = self.files.segment_file(segment, SegmentFileKind::Log).await?;
+        let file = self.open(segment).await?;
         let first = self.time_scan_start(segment, time).await?;
         let mut from = self.scan_start(segment, first).await?;
         let visible = FilePosition(visible_bytes);
@@ -115,7 +115,7 @@ impl<S: Sys> PartitionLog<S> {
         };
         let mut last = None;
         for Extent { segment, visible_bytes, .. } in extents {
-            let file = self.files.segment_file(segment, SegmentFileKind::Log).await?;
+            let file = self.open(segment).await?;
             let from = if largest > Timestamp::NONE {
                 FilePosition(0)
             } else {
@@ -139,9 +139,9 @@ impl<S: Sys> PartitionLog<S> {
         self.search_batch(batch, max_timestamp_record).await
     }
 
-    async fn read_batch(&self, file: &S::File, at: BatchAt) -> io::Result<Batch> {
+    async fn read_batch(&self, file: &ReadHandle<S::File>, at: BatchAt) -> io::Result<Batch> {
         let bytes = usize::try_from(at.end.0 - at.position.0).map_err(io::Error::other)?;
-        let mut run = self.sys.read_at(file, at.position, bytes).await?;
+        let mut run = self.read(file, at.position, bytes).await?;
         Batch::split_stored(&mut run).map_err(|_| self.damaged(at.position))
     }
 

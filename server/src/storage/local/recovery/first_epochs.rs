@@ -21,7 +21,7 @@ use crate::sys::{OpenMode, Sys};
 ///
 /// # Errors
 /// The disk cannot be read.
-pub(in crate::storage) async fn restore_first_epochs<S: Sys>(
+pub(in crate::storage::local) async fn restore_first_epochs<S: Sys>(
     sys: &S,
     directory: &Path,
     Recovered { segments, epochs, log_start, log_end, .. }: &mut Recovered,

@@ -1,136 +1,30 @@
-//! Replaces segments with their cleaned copy, and finishes a swap that a crash interrupted.
+//! Finishes the swap of a cleaned segment that a crash has interrupted.
 //!
-//! [`InterruptedSwap`] explains what the names of the files mean. The log cleaner describes all steps
-//! ([`cleaner`](super::cleaner)).
+//! [`InterruptedSwap`] explains what the names of the files mean. `jobs::compaction` has all steps of a cleaning.
 
 use std::io;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
-use std::rc::Rc;
+use std::path::Path;
 
 use corelane_core::base::{FilePosition, Offset};
 use corelane_core::log::SegmentFile;
 use corelane_core::log::journal::Token;
 use corelane_core::log::names::{FileStage, SegmentFileKind};
 use corelane_core::log::recovery::{Damage, InterruptedSwap, LastGap, SegmentScan, is_copy_of};
-use corelane_core::partition::Segment;
 use corelane_core::record::{Batch, BatchHeader};
 
 use super::segment_scan::scan_whole;
-use crate::storage::disk::{SEGMENT_FILES, path_of, remove_all, staged_path_of, unusable_log};
-use crate::storage::jobs::PassError;
-use crate::storage::log::PartitionLog;
+use crate::storage::disk::{remove_all, staged_path_of, unusable_log};
 use crate::sys::{OpenMode, Sys};
 
 const SWAP_REMEDY: &str = "move the .swap files out of the directory if the segments that they replace are still there";
-
-/// A segment whose files are complete and synced, as `.cleaned`.
-pub(in crate::storage) struct CleanedSegment {
-    pub(in crate::storage) segment: Segment,
-    /// Length of its `.txnindex`; there is no such file if this is 0.
-    pub(in crate::storage) transaction_index_bytes: u64,
-}
-
-impl CleanedSegment {
-    /// The files that it has.
-    fn kinds(&self) -> Vec<SegmentFileKind> {
-        let has =
-            |kind: &SegmentFileKind| *kind != SegmentFileKind::TransactionIndex || self.transaction_index_bytes > 0;
-        SEGMENT_FILES.into_iter().filter(has).collect()
-    }
-}
-
-impl<S: Sys> PartitionLog<S> {
-    /// Replaces the segments at `bases` with a cleaned segment.
-    pub(in crate::storage) async fn swap_in(
-        self: &Rc<Self>,
-        bases: &[Offset],
-        cleaned: CleanedSegment,
-    ) -> Result<(), PassError> {
-        let base = cleaned.segment.base;
-        let kinds = cleaned.kinds();
-        self.end_listing();
-        if let Err(error) = self.mark_complete(base, &kinds).await {
-            for stage in [FileStage::Swap, FileStage::Cleaned] {
-                self.remove_copy(base, stage).await?;
-            }
-            return Err(error.into());
-        }
-        // From here on a start would finish the swap, so there is no way back.
-        let swapped = async {
-            let deleted = self.replace_segments(bases, &cleaned, &kinds).await?;
-            self.writer.sync_directory().await?;
-            io::Result::Ok(deleted)
-        };
-        match swapped.await {
-            Ok(deleted) => Ok(self.remove_after_delay(deleted).await?),
-            Err(error) => {
-                self.fence("the exchange of cleaned segments", &error);
-                Err(PassError::Interrupted)
-            }
-        }
-    }
-
-    /// Marks a cleaned segment as complete by renaming its files to `.swap`.
-    async fn mark_complete(&self, base: Offset, kinds: &[SegmentFileKind]) -> io::Result<()> {
-        let staged = |kind, stage| staged_path_of(self.files.directory(), base, kind, stage);
-        for kind in kinds.iter().copied() {
-            self.sys.rename(staged(kind, FileStage::Cleaned), staged(kind, FileStage::Swap)).await?;
-        }
-        self.writer.sync_directory().await
-    }
-
-    /// Replaces the files, and the segments in the partition's state, while no reader looks anything up. Returns the
-    /// paths of the files that are out of the log.
-    async fn replace_segments(
-        &self,
-        bases: &[Offset],
-        cleaned: &CleanedSegment,
-        kinds: &[SegmentFileKind],
-    ) -> io::Result<Vec<PathBuf>> {
-        let base = cleaned.segment.base;
-        let _write_guard = self.segment_lock.write().await;
-        let mut deleted = Vec::new();
-        for other in bases.iter().copied().filter(|other| *other != base) {
-            deleted.extend(self.rename_to_deleted(other, &SEGMENT_FILES).await?);
-        }
-        if !deleted.is_empty() {
-            self.writer.sync_directory().await?;
-        }
-        // A file that the cleaned segment lacks replaces none, so the old one is renamed too.
-        let missing: Vec<SegmentFileKind> = SEGMENT_FILES.into_iter().filter(|kind| !kinds.contains(kind)).collect();
-        deleted.extend(self.rename_to_deleted(base, &missing).await?);
-        for kind in kinds.iter().copied() {
-            let swap = staged_path_of(self.files.directory(), base, kind, FileStage::Swap);
-            self.sys.rename(swap, path_of(self.files.directory(), base, kind)).await?;
-        }
-        for old in bases.iter().copied() {
-            self.files.close(old);
-        }
-        self.writer.transaction_indexes.replace(bases, base, cleaned.transaction_index_bytes);
-        self.machine.borrow_mut().replace(bases, cleaned.segment);
-        // A reader's cached result would keep the old file open.
-        self.interrupt_readers();
-        Ok(deleted)
-    }
-
-    /// Removes the files of a copy, because a start or a later pass would take them for a part of another one.
-    pub(in crate::storage) async fn remove_copy(&self, base: Offset, stage: FileStage) -> Result<(), PassError> {
-        // Order: the `.log` goes last. Files without one would be taken for the rest of an interrupted swap.
-        let files =
-            SEGMENT_FILES.into_iter().rev().map(|kind| staged_path_of(self.files.directory(), base, kind, stage));
-        let Err(error) = remove_all(&self.sys, files).await else { return Ok(()) };
-        self.fence("the removal of a copy", &error);
-        Err(PassError::Interrupted)
-    }
-}
 
 /// Finishes a swap that was interrupted in a partition's directory, by our log cleaner or by Kafka's. Afterwards the
 /// directory has only segment files that are in use.
 ///
 /// # Errors
 /// The disk fails, or a new segment is damaged. The segments that it would replace are kept then.
-pub(in crate::storage) async fn finish_interrupted<S: Sys>(sys: &S, directory: &Path) -> io::Result<()> {
+pub(super) async fn finish_interrupted<S: Sys>(sys: &S, directory: &Path) -> io::Result<()> {
     let entries = sys.list(directory.to_owned()).await?;
     let files = entries.iter().filter_map(|entry| SegmentFile::parse(&entry.name));
     // A log that is opened again after a failed write still needs its entries in the journal.

@@ -39,13 +39,13 @@ pub(in crate::storage) struct RecoveredLog<S: Sys> {
     /// Base offset of the active segment.
     pub(in crate::storage) active: Offset,
     /// The `.log` of the active segment.
-    pub(in crate::storage) active_log: S::File,
+    pub(super) active_log: S::File,
     /// Producer snapshots, by the offsets that name them.
-    pub(in crate::storage) snapshots: BTreeSet<Offset>,
+    pub(super) snapshots: BTreeSet<Offset>,
     pub(in crate::storage) tokens: Vec<Token>,
-    pub(in crate::storage) transaction_indexes: IndexLengths,
+    pub(super) transaction_indexes: IndexLengths,
     /// The leader epochs in their file. The batches may have added more.
-    pub(in crate::storage) epochs_in_file: LeaderEpochs,
+    pub(super) epochs_in_file: LeaderEpochs,
     /// The files that may not be wholly on the device.
     pub(in crate::storage) unsynced: FileSet,
 }
@@ -109,9 +109,9 @@ async fn list<S: Sys>(sys: &S, directory: &Path) -> io::Result<Listing> {
 /// Recovers a log.
 ///
 /// # Errors
-/// The disk fails, or the log is [refused](crate::storage::recovery::unusable) for damage outside `scope`.
+/// The disk fails, or the log is [refused](unusable_log) for damage outside `scope`.
 #[inline(never)]
-pub(in crate::storage) fn recover<'a, S: Sys>(
+pub(super) fn recover<'a, S: Sys>(
     sys: &'a S,
     directory: &'a Path,
     settings: &'a LogSettings,
@@ -426,7 +426,7 @@ fn all_files(segments: &[Segment], with_transaction_index: &BTreeSet<Offset>, sn
 /// Where a sync of the last run failed, the page cache has bytes that the device never got and that the kernel counts
 /// as clean. A sync alone would succeed without them. That is also possible after a loss of power: an earlier start on
 /// this boot may have failed before it had recovered everything.
-pub(in crate::storage) async fn rewrite_unsynced<S: Sys>(
+pub(super) async fn rewrite_unsynced<S: Sys>(
     sys: &S,
     directory: &Path,
     recovered: &Recovered,

@@ -21,7 +21,7 @@ use crate::storage::disk::path_of;
 use crate::sys::{OpenMode, Sys};
 
 /// As [`restore_batches`], after a clean stop. That has usually stored them.
-pub(in crate::storage) async fn restore_batches_of_stop<S: Sys>(
+pub(in crate::storage::local) async fn restore_batches_of_stop<S: Sys>(
     sys: &S,
     directory: &Path,
     Recovered { segments, producers, log_end, epochs, .. }: &mut Recovered,
@@ -40,7 +40,7 @@ pub(in crate::storage) async fn restore_batches_of_stop<S: Sys>(
 ///
 /// # Errors
 /// The disk cannot be read.
-pub(in crate::storage) async fn restore_batches<S: Sys>(
+pub(super) async fn restore_batches<S: Sys>(
     sys: &S,
     directory: &Path,
     segments: &[Segment],

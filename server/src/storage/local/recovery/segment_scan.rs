@@ -31,9 +31,9 @@ pub(in crate::storage) struct SegmentToScan<'a> {
     pub(in crate::storage) from: Offset,
     /// Batches from here on must have the right checksum. `None` if the segment is trusted and scanned for its
     /// producers only.
-    pub(in crate::storage) checksums_from: Option<Offset>,
+    pub(in crate::storage::local) checksums_from: Option<Offset>,
     /// Both of its index files exist.
-    pub(in crate::storage) has_indexes: bool,
+    pub(super) has_indexes: bool,
     /// The segments behind it. If there are none, appends will go on in this one.
     pub(in crate::storage) later: &'a [SegmentFacts],
     pub(in crate::storage) scope: CrashScope,
@@ -45,9 +45,9 @@ pub(in crate::storage) struct ScannedSegment<S: Sys> {
     /// Its `.log`.
     pub(in crate::storage) log: S::File,
     pub(in crate::storage) index: IndexBuilder,
-    pub(in crate::storage) next_offset: Offset,
+    pub(super) next_offset: Offset,
     /// The segment was truncated, and the later ones were removed.
-    pub(in crate::storage) is_truncated: bool,
+    pub(super) is_truncated: bool,
 }
 
 impl SegmentToScan<'_> {
@@ -203,7 +203,7 @@ impl SegmentToScan<'_> {
         Ok((open(SegmentFileKind::OffsetIndex).await?, open(SegmentFileKind::TimeIndex).await?))
     }
 
-    /// [Refuses](super::unusable) the log if no crash explains the damage.
+    /// [Refuses](unusable_log) the log if no crash explains the damage.
     async fn refuse_unless_torn<S: Sys>(&self, sys: &S, log: &S::File, damage: Damage) -> io::Result<()> {
         let path = path_of(self.directory, self.base, SegmentFileKind::Log);
         let Damage { kind, position, next_offset, .. } = damage;
@@ -244,11 +244,7 @@ async fn begins_intact<S: Sys>(sys: &S, log: &S::File, suspected: Damage) -> io:
 }
 
 /// A segment whose files are taken as they are.
-pub(in crate::storage) async fn trusted_segment<S: Sys>(
-    sys: &S,
-    directory: &Path,
-    base: Offset,
-) -> io::Result<Segment> {
+pub(super) async fn trusted_segment<S: Sys>(sys: &S, directory: &Path, base: Offset) -> io::Result<Segment> {
     let log = sys.open(path_of(directory, base, SegmentFileKind::Log), OpenMode::Read).await?;
     let times = sys.open(path_of(directory, base, SegmentFileKind::TimeIndex), OpenMode::Read).await?;
     let bytes = sys.len(&log)?;
@@ -275,7 +271,7 @@ pub(crate) async fn scan_whole<S: Sys>(
 }
 
 /// Feeds a segment's file to a scan until it ends. Reports each good batch, and its marker if it has one.
-pub(in crate::storage) async fn scan_batches<S: Sys>(
+pub(in crate::storage::local) async fn scan_batches<S: Sys>(
     sys: &S,
     log: &S::File,
     scan: &mut SegmentScan,

@@ -8,7 +8,8 @@ use corelane_core::record::StampedBatch;
 
 use super::direct_io::DirectWriteError;
 use super::journaling::LogWrite;
-use crate::storage::local::LogWriter;
+use crate::storage::local::LocalLog;
+use crate::storage::local::locks::Writer;
 use crate::sys::{Class, Sys};
 
 /// An append that failed.
@@ -28,17 +29,18 @@ impl From<DirectWriteError> for WriteError {
     }
 }
 
-impl<S: Sys> LogWriter<S> {
-    /// Writes all admitted batches. The caller holds the append queue. `on_written` gets the time at which they count
+impl<S: Sys> Writer<S> {
+    /// Writes all admitted batches. `on_written` gets the time at which they count
     /// as written, and whether that has raised the end that this replica guarantees.
     pub(in crate::storage) async fn append(
-        self: &Rc<Self>,
+        &self,
         position: FilePosition,
         batches: &mut Vec<StampedBatch>,
         bytes: usize,
         on_written: impl FnOnce(Monotonic, bool),
     ) -> Result<(), WriteError> {
         assert_eq!(position.0, self.machine.borrow().written_bytes(), "a write continues the last one");
+        self.tail.note_write(self.machine.borrow().active().base, position, bytes, batches);
         let uses_journal = self.chooses_journal(bytes);
         if uses_journal && self.lacks_token() {
             self.create_token().await;
@@ -77,7 +79,7 @@ impl<S: Sys> LogWriter<S> {
 
     /// Writes batches at the log's end. True if they are on the device then.
     async fn write_at_end(
-        self: &Rc<Self>,
+        &self,
         position: FilePosition,
         batches: &[StampedBatch],
         is_direct: bool,
@@ -106,12 +108,13 @@ impl<S: Sys> LogWriter<S> {
     fn note_written(&self, is_durable: bool) -> bool {
         // A write to the device makes the log durable only if all before it is on the device too.
         let is_all_durable = is_durable && self.is_all_durable();
-        let mut machine = self.machine.borrow_mut();
-        let mut has_moved = machine.wrote();
-        if is_all_durable && let Some(target) = machine.sync_target() {
-            has_moved |= machine.synced(target);
-        }
-        has_moved
+        self.machine.change(|machine| {
+            let mut has_moved = machine.wrote();
+            if is_all_durable && let Some(target) = machine.sync_target() {
+                has_moved |= machine.synced(target);
+            }
+            has_moved
+        })
     }
 
     fn has_reached_flush_messages(&self) -> bool {
@@ -119,25 +122,9 @@ impl<S: Sys> LogWriter<S> {
         machine.unsynced_records() >= machine.settings().flush_messages
     }
 
-    /// Truncates the remains of a failed write in the active segment, and returns the segment's length.
-    pub(in crate::storage) async fn truncate_to_written(&self) -> io::Result<u64> {
-        let log = self.files.active_log();
-        let file_bytes = self.sys.len(&log)?;
-        // After a failed truncation, the file may be shorter than the partition's state says.
-        let bytes = file_bytes.min(self.machine.borrow().written_bytes());
-        self.reserved_space.release(bytes);
-        self.sys.truncate(&log, bytes).await?;
-        if bytes < file_bytes {
-            // Order: the device may have whole batches of that write. A loss of power must not bring them back in
-            // place of the batches that get their offsets.
-            self.sys.sync_data(&log).await.inspect_err(|error| self.report_failed_sync(error))?;
-        }
-        Ok(bytes)
-    }
-
     /// Writes a producer snapshot and requests a sync, so that a recovery has little to read behind them.
-    async fn sync_with_snapshot(self: &Rc<Self>) {
-        let this = Rc::clone(self);
+    async fn sync_with_snapshot(&self) {
+        let this = Rc::<LocalLog<S>>::clone(self);
         let (end, snapshot) = self.take_producer_snapshot().await;
         self.background_snapshots.update(|count| count + 1);
         self.sys.spawn_as(Class::Background, "snapshot", async move {
@@ -149,7 +136,7 @@ impl<S: Sys> LogWriter<S> {
         });
     }
 
-    /// The caller holds the append queue, so no other begins.
+    /// Waits for the tasks that write producer snapshots. Only a writer starts one.
     pub(in crate::storage) async fn background_snapshots_ended(&self) {
         while self.background_snapshots.get() > 0 {
             self.sys.sleep_until(self.sys.now().plus_ms(1)).await;

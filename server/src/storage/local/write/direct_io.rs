@@ -35,7 +35,7 @@ use corelane_core::log::blocks::{BlockTail, block_end, block_start, zeros};
 
 use crate::error_hints::lacks_space;
 use crate::storage::disk::path_of;
-use crate::storage::local::LogWriter;
+use crate::storage::local::locks::Writer;
 use crate::sys::{Class, OpenMode, Sys};
 use crate::task_sync::Signal;
 
@@ -46,12 +46,12 @@ pub(in crate::storage) struct DirectIo<S: Sys> {
 }
 
 impl<S: Sys> DirectIo<S> {
-    pub(in crate::storage) fn new(is_allowed: bool) -> Self {
+    pub(in crate::storage::local) fn new(is_allowed: bool) -> Self {
         Self { is_allowed: Cell::new(is_allowed), file: RefCell::default() }
     }
 
     /// Closes the file once nothing writes to it. True if there was one.
-    pub(in crate::storage) async fn close(&self) -> bool {
+    pub(in crate::storage::local) async fn close(&self) -> bool {
         let Some(file) = self.file.take() else { return false };
         while file.is_zeroing.get() {
             file.zeroed.next().await;
@@ -161,14 +161,14 @@ impl<S: Sys> DirectFile<S> {
     }
 }
 
-impl<S: Sys> LogWriter<S> {
+impl<S: Sys> Writer<S> {
     /// Whether appends use direct I/O now.
-    pub(in crate::storage) fn uses_direct_io(&self) -> bool {
+    pub(super) fn uses_direct_io(&self) -> bool {
         self.direct_io.is_allowed.get() && self.machine.borrow().settings().flush_messages == 1
     }
 
     /// Writes slices at the log's end by direct I/O. Returns false if they need a buffered write instead.
-    pub(in crate::storage) async fn write_direct(
+    pub(super) async fn write_direct(
         &self,
         position: FilePosition,
         slices: &[Bytes],
@@ -238,7 +238,7 @@ impl<S: Sys> LogWriter<S> {
     }
 
     /// Returns to buffered writes and truncates the zeros. With `is_durable`, the truncation is also synced.
-    pub(in crate::storage) async fn leave_direct_io(&self, is_durable: bool) -> io::Result<()> {
+    pub(in crate::storage::local) async fn leave_direct_io(&self, is_durable: bool) -> io::Result<()> {
         if !self.direct_io.close().await {
             return Ok(());
         }

@@ -18,9 +18,10 @@ use corelane_core::log::journal::{Destination, Token};
 use corelane_core::partition::SyncTarget;
 use corelane_core::record::StampedBatch;
 
-use crate::storage::disk::{Journal, JournalFile, is_missing, remove_all};
-use crate::storage::local::LogWriter;
-use crate::storage::log::State;
+use crate::storage::disk::{EntryEnd, Journal, JournalFile, JournaledLog, PendingEntry, is_missing, remove_all};
+use crate::storage::local::LocalLog;
+use crate::storage::local::locks::{SoleWriter, Writer};
+use crate::storage::state::State;
 use crate::sys::{OpenMode, Sys};
 use crate::task_sync::LocalBoxFuture;
 
@@ -29,8 +30,7 @@ const LARGE_WRITE_SCORE: u8 = 4;
 /// From this score on, and until it is 0 again, a log uses direct I/O. A change costs much more than one write.
 const DIRECT_IO_SCORE: u8 = 16;
 
-pub(in crate::storage) struct Journaling<S: Sys> {
-    journal: RefCell<Option<Rc<Journal<S>>>>,
+pub(in crate::storage) struct Journaling {
     token: Cell<Option<Token>>,
     /// All tokens that may have a file.
     token_files: RefCell<Vec<Token>>,
@@ -39,15 +39,14 @@ pub(in crate::storage) struct Journaling<S: Sys> {
     /// The offset after the last entry. That may not be on the device yet.
     end: Cell<Offset>,
     /// The next checkpoint syncs this log.
-    pub(in crate::storage) is_listed: Cell<bool>,
+    is_listed: Cell<bool>,
     score: Cell<u8>,
     prefers_direct_io: Cell<bool>,
 }
 
-impl<S: Sys> Journaling<S> {
-    pub(in crate::storage) fn new(journal: Option<Rc<Journal<S>>>) -> Self {
+impl Journaling {
+    pub(in crate::storage::local) fn new() -> Self {
         Self {
-            journal: RefCell::new(journal),
             token: Cell::new(None),
             token_files: RefCell::default(),
             segment: Cell::new(None),
@@ -59,20 +58,14 @@ impl<S: Sys> Journaling<S> {
     }
 
     /// The records below this offset wait for no sync of their segment.
-    pub(in crate::storage) fn end(&self) -> Offset {
+    pub(in crate::storage::local) fn end(&self) -> Offset {
         self.end.get()
     }
 
     /// Lets the journal free the entries, because the log is synced or deleted.
-    pub(in crate::storage) fn release(&self) {
+    pub(in crate::storage::local) fn release(&self) {
         self.end_token();
         self.end.set(Offset(0));
-    }
-
-    /// False once the log has moved to another data directory. Its entries in that file are obsolete then.
-    pub(in crate::storage) fn writes_to(&self, file: &JournalFile<S>) -> bool {
-        let current = self.journal.borrow().as_ref().and_then(|journal| journal.file.borrow().clone());
-        current.is_some_and(|current| std::ptr::eq(Rc::as_ptr(&current), file))
     }
 
     fn end_token(&self) {
@@ -100,59 +93,78 @@ pub(in crate::storage) struct LogWrite<'a> {
     pub(in crate::storage) bytes: usize,
 }
 
-/// An entry that is not on the device yet.
-pub(in crate::storage) struct PendingEntry<S: Sys> {
-    pub(in crate::storage) log: Rc<LogWriter<S>>,
-    token: Token,
-    target: SyncTarget,
-    appended_bytes: u64,
-}
-
-impl<S: Sys> PendingEntry<S> {
-    /// Its frame is on the device.
-    pub(in crate::storage) fn complete(self) {
-        let Self { log, token, target, appended_bytes } = self;
-        // After a truncation, other records may have these offsets.
-        if log.journaling.token.get() != Some(token) || log.state.get() == State::Fenced {
-            return;
-        }
-        log.unsynced.note_on_device(appended_bytes);
-        log.machine.borrow_mut().journaled(target);
-        log.report_persisted(true);
-    }
-
-    /// Its frame was not written, so the log syncs itself.
-    pub(in crate::storage) fn abandon(self) {
-        let log = self.log;
-        log.journaling.end.update(|end| end.min(log.machine.borrow().persisted()));
-        if log.state.get() != State::Closed {
-            log.request_sync();
+impl<S: Sys> LocalLog<S> {
+    /// Ends a token whose file another program has removed. Otherwise no later entry could be replayed.
+    async fn check_token(&self) {
+        let Some(token) = self.journaling.token.get() else { return };
+        let path = self.files.directory().join(token.file().name());
+        if is_missing(&self.sys, path.clone()).await && self.journaling.token.get() == Some(token) {
+            tracing::warn!(path = %path.display(),
+                "another program has removed this file; leave such files alone, because the journal needs them");
+            self.journaling.end_token();
         }
     }
+
+    /// Syncs the records of all entries so far. False if the journal must keep them.
+    async fn sync_entries(self: &Rc<Self>) -> bool {
+        self.sync_below(self.journaling.end.get()).await || self.machine.borrow().durable() >= self.journaling.end.get()
+    }
+
+    /// Applies the second rule while appends go on: for a cleaning, and before the journal is removed.
+    ///
+    /// # Errors
+    /// Entries may still be replayed.
+    pub(in crate::storage) async fn revoke_entries(self: &Rc<Self>) -> io::Result<()> {
+        let tokens = self.journaling.token_files.borrow().clone();
+        self.journaling.end_token();
+        if !self.sync_entries().await {
+            return Err(self.cannot_sync());
+        }
+        self.remove_tokens(&tokens).await
+    }
+
+    async fn remove_tokens(&self, tokens: &[Token]) -> io::Result<()> {
+        self.files.retry_opening(|| remove_tokens(&self.sys, self.files.directory(), tokens)).await?;
+        self.journaling.token_files.borrow_mut().retain(|token| !tokens.contains(token));
+        Ok(())
+    }
 }
 
-impl<S: Sys> LogWriter<S> {
+/// Removes the files of tokens from a partition's folder, and syncs that.
+pub(in crate::storage::local) async fn remove_tokens<S: Sys>(
+    sys: &S,
+    folder: &Path,
+    tokens: &[Token],
+) -> io::Result<()> {
+    if tokens.is_empty() {
+        return Ok(());
+    }
+    remove_all(sys, tokens.iter().map(|token| folder.join(token.file().name()))).await?;
+    sys.sync_directory(folder.to_owned()).await
+}
+
+impl<S: Sys> Writer<S> {
     /// Whether the next write goes into the page cache, and then to [`persist`](Self::persist).
-    pub(in crate::storage) fn chooses_journal(&self, bytes: usize) -> bool {
-        if self.journaling.journal.borrow().is_none() || !self.machine.borrow().settings().is_strict() {
+    pub(super) fn chooses_journal(&self, bytes: usize) -> bool {
+        if self.files.disk().journal.is_none() || !self.machine.borrow().settings().is_strict() {
             return false;
         }
         self.journaling.note_size(bytes);
         !self.journaling.prefers_direct_io.get()
     }
 
-    pub(in crate::storage) fn lacks_token(&self) -> bool {
+    pub(in crate::storage::local) fn lacks_token(&self) -> bool {
         self.journaling.token.get().is_none()
     }
 
     /// Must precede a write, so that the sync of that write covers the file's name. Needs an open journal.
     #[inline(never)]
-    pub(in crate::storage) fn create_token(self: &Rc<Self>) -> LocalBoxFuture<'_, ()> {
+    pub(super) fn create_token(&self) -> LocalBoxFuture<'_, ()> {
         Box::pin(async move {
-            let Some(journal) = self.journaling.journal.borrow().clone().filter(|journal| journal.is_open()) else {
+            let Some(journal) = self.files.disk().journal.clone().filter(|journal| journal.is_open()) else {
                 return;
             };
-            journal.holders.begin_creation(self);
+            journal.holders.begin_creation(&self.name, Rc::<LocalLog<S>>::downgrade(self) as _);
             let token = Token::new(self.sys.shard(), self.sys.random());
             // Without a token the log syncs itself, and that reports a fault of the disk.
             if self.sys.open(self.files.directory().join(token.file().name()), OpenMode::Create).await.is_ok() {
@@ -164,12 +176,12 @@ impl<S: Sys> LogWriter<S> {
         })
     }
 
-    /// Makes the last write an entry, or syncs it. The caller holds the append queue.
-    pub(in crate::storage) async fn persist(self: &Rc<Self>, write: LogWrite<'_>) {
+    /// Makes the last write an entry, or syncs it.
+    pub(super) async fn persist(&self, write: LogWrite<'_>) {
         while let Some((file, token, target)) = self.journal_for(write) {
             let to = Destination { folder: &self.name, token, segment: target.segment(), position: write.position };
-            let entry =
-                PendingEntry { log: Rc::clone(self), token, target, appended_bytes: self.unsynced.appended_bytes() };
+            let end = EntryEnd { token, target, appended_bytes: self.unsynced.appended_bytes() };
+            let entry = PendingEntry { log: Rc::<LocalLog<S>>::clone(self), end };
             if file.add(to, write.batches, entry) {
                 return self.journaling.end.set(self.machine.borrow().written());
             }
@@ -188,57 +200,30 @@ impl<S: Sys> LogWriter<S> {
             && self.state.get() == State::Serving
             && journaling.segment.get() == Some(target.segment())
             && write.after <= journaling.end.get().max(machine.durable());
-        let file = journaling.journal.borrow().as_ref().filter(|_| is_eligible)?.file.borrow().clone()?;
+        let file = self.files.disk().journal.as_ref().filter(|_| is_eligible)?.file.borrow().clone()?;
         Some((file, journaling.token.get()?, target))
     }
 
     #[inline(never)]
-    fn sync_instead(self: &Rc<Self>, bytes: usize) -> LocalBoxFuture<'_, ()> {
+    fn sync_instead(&self, bytes: usize) -> LocalBoxFuture<'_, ()> {
         Box::pin(async move {
             let journaling = &self.journaling;
-            journaling.journal.borrow().iter().filter(|_| bytes < JOURNAL_LARGE_WRITE_BYTES).for_each(Journal::prepare);
+            self.files.disk().journal.iter().filter(|_| bytes < JOURNAL_LARGE_WRITE_BYTES).for_each(Journal::prepare);
             let (end, segment) = (self.machine.borrow().written(), self.machine.borrow().active().base);
             if self.machine.borrow().durable() < end {
                 self.unsynced.note_record(self.sys.recent());
             }
-            // A cleaning may end the token meanwhile. Only the holder of the queue creates another.
+            // A cleaning may end the token meanwhile. Only the writer creates another.
             if self.sync_below(end).await && !self.lacks_token() {
                 journaling.segment.set(Some(segment));
             }
         })
     }
+}
 
-    /// Ends a token whose file another program has removed. Otherwise no later entry could be replayed.
-    pub(in crate::storage) async fn check_token(&self) {
-        let Some(token) = self.journaling.token.get() else { return };
-        let path = self.files.directory().join(token.file().name());
-        if is_missing(&self.sys, path.clone()).await && self.journaling.token.get() == Some(token) {
-            tracing::warn!(path = %path.display(),
-                "another program has removed this file; leave such files alone, because the journal needs them");
-            self.journaling.end_token();
-        }
-    }
-
-    /// Syncs the records of all entries so far. False if the journal must keep them.
-    pub(in crate::storage) async fn sync_entries(self: &Rc<Self>) -> bool {
-        self.sync_below(self.journaling.end.get()).await || self.machine.borrow().durable() >= self.journaling.end.get()
-    }
-
-    /// Applies the second rule while appends go on: for a cleaning, and before the journal is removed.
-    ///
-    /// # Errors
-    /// Entries may still be replayed.
-    pub(in crate::storage) async fn revoke_entries(self: &Rc<Self>) -> io::Result<()> {
-        let tokens = self.journaling.token_files.borrow().clone();
-        self.journaling.end_token();
-        if !self.sync_entries().await {
-            return Err(self.cannot_sync());
-        }
-        self.remove_tokens(&tokens).await
-    }
-
-    /// The same, for a caller that also holds the append queue, and beside which no sync runs.
-    pub(in crate::storage) async fn revoke_entries_exclusively(self: &Rc<Self>) -> io::Result<()> {
+impl<S: Sys> SoleWriter<'_, S> {
+    /// Applies the second rule before a truncation, a move or a clean stop.
+    pub(in crate::storage) async fn revoke_entries_at_once(&self) -> io::Result<()> {
         let tokens = self.journaling.token_files.borrow().clone();
         let target = self.machine.borrow().sync_target();
         if let Some(target) = target.filter(|_| !tokens.is_empty()) {
@@ -248,27 +233,58 @@ impl<S: Sys> LogWriter<S> {
         self.remove_tokens(&tokens).await
     }
 
-    /// Goes on with the journal of another data directory. All entries must have been revoked.
-    pub(in crate::storage) fn change_journal(&self, journal: Option<Rc<Journal<S>>>) {
-        if let Some(before) = self.journaling.journal.replace(journal) {
-            before.holders.forget(&self.name);
+    /// Leaves the journal of the current disk. All entries must have been revoked.
+    pub(super) fn leave_journal(&self) {
+        assert!(self.lacks_token(), "{}: a replay would write to the folder that the log has left", self.name);
+        if let Some(journal) = &self.files.disk().journal {
+            journal.holders.forget(&self.name);
         }
-        // Otherwise the new journal would free the log's entries without a sync of their segment.
+        // Otherwise the next journal would free the log's entries without a sync of their segment.
         self.journaling.is_listed.set(false);
-    }
-
-    async fn remove_tokens(&self, tokens: &[Token]) -> io::Result<()> {
-        self.files.retry_opening(|| remove_tokens(&self.sys, self.files.directory(), tokens)).await?;
-        self.journaling.token_files.borrow_mut().retain(|token| !tokens.contains(token));
-        Ok(())
     }
 }
 
-/// Removes the files of tokens from a partition's folder, and syncs that.
-pub(in crate::storage) async fn remove_tokens<S: Sys>(sys: &S, folder: &Path, tokens: &[Token]) -> io::Result<()> {
-    if tokens.is_empty() {
-        return Ok(());
+impl<S: Sys> JournaledLog<S> for LocalLog<S> {
+    fn state(&self) -> State {
+        self.state.get()
     }
-    remove_all(sys, tokens.iter().map(|token| folder.join(token.file().name()))).await?;
-    sys.sync_directory(folder.to_owned()).await
+
+    fn writes_to(&self, file: &JournalFile<S>) -> bool {
+        let current = self.files.disk().journal.as_ref().and_then(|journal| journal.file.borrow().clone());
+        current.is_some_and(|current| std::ptr::eq(Rc::as_ptr(&current), file))
+    }
+
+    fn mark_listed(&self) -> bool {
+        self.journaling.is_listed.replace(true)
+    }
+
+    fn entry_written(&self, EntryEnd { token, target, appended_bytes }: EntryEnd) {
+        // After a truncation, other records may have these offsets.
+        if self.journaling.token.get() != Some(token) || self.state.get() == State::Fenced {
+            return;
+        }
+        self.unsynced.note_on_device(appended_bytes);
+        self.machine.change(|machine| machine.journaled(target));
+        self.report_persisted(true);
+    }
+
+    fn entry_lost(self: Rc<Self>) {
+        self.journaling.end.update(|end| end.min(self.machine.borrow().persisted()));
+        if self.state.get() != State::Closed {
+            self.request_sync();
+        }
+    }
+
+    fn sync_for_checkpoint(self: Rc<Self>) -> LocalBoxFuture<'static, bool> {
+        Box::pin(async move {
+            self.check_token().await;
+            // Order: the sync covers the entries up to now, and a later one lists the log again.
+            self.journaling.is_listed.set(false);
+            self.sync_entries().await
+        })
+    }
+
+    fn revoke(self: Rc<Self>) -> LocalBoxFuture<'static, io::Result<()>> {
+        Box::pin(async move { self.revoke_entries().await })
+    }
 }

@@ -7,4 +7,5 @@ pub(super) mod reserved_space;
 pub(super) mod segment_end;
 pub(super) mod sync;
 pub(super) mod unsynced;
+pub(super) mod write_out;
 pub(super) mod writeback;

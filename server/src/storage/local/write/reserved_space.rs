@@ -18,8 +18,9 @@ use std::io;
 use corelane_core::base::FilePosition;
 use corelane_core::record::StampedBatch;
 
-use crate::storage::local::LogWriter;
-use crate::storage::log::State;
+use crate::storage::local::LocalLog;
+use crate::storage::local::locks::Writer;
+use crate::storage::state::State;
 use crate::sys::Sys;
 
 /// Space is reserved in multiples of this, the block size of common file systems.
@@ -30,17 +31,17 @@ const SPACE_STEP_BYTES: u64 = 4096;
 pub(in crate::storage) struct ReservedSpace(Cell<FilePosition>);
 
 impl ReservedSpace {
-    pub(in crate::storage) fn includes(&self, position: FilePosition) -> bool {
+    pub(super) fn includes(&self, position: FilePosition) -> bool {
         position < self.0.get()
     }
 
     /// Notes that the file is truncated, which releases the space. Returns how many bytes of it lay behind `log_end`.
-    pub(in crate::storage) fn release(&self, log_end: u64) -> u64 {
+    pub(in crate::storage::local) fn release(&self, log_end: u64) -> u64 {
         self.0.replace(FilePosition(0)).0.saturating_sub(log_end)
     }
 }
 
-impl<S: Sys> LogWriter<S> {
+impl<S: Sys> LocalLog<S> {
     /// Reserves space for `bytes` behind the end of the active segment. Succeeds without effect on a file system that
     /// cannot reserve.
     ///
@@ -60,21 +61,19 @@ impl<S: Sys> LogWriter<S> {
         }
         Ok(())
     }
+}
 
+impl<S: Sys> Writer<S> {
     /// Writes batches into reserved space. With copy-on-write that still needs a free block, because the last one of
     /// the log changes.
-    pub(in crate::storage) async fn write_reserved(
-        &self,
-        position: FilePosition,
-        batches: &[StampedBatch],
-    ) -> io::Result<()> {
+    pub(super) async fn write_reserved(&self, position: FilePosition, batches: &[StampedBatch]) -> io::Result<()> {
         let log = self.files.active_log();
         let slices = || batches.iter().flat_map(StampedBatch::to_bytes).collect();
         self.files.reserve().write(|| self.sys.write_at(&log, position, slices())).await
     }
 
     /// Releases the space of the active segment, because it ends. Returns how much that was.
-    pub(in crate::storage) async fn release_reserved(&self) -> io::Result<u64> {
+    pub(in crate::storage::local) async fn release_reserved(&self) -> io::Result<u64> {
         let end = self.machine.borrow().written_bytes();
         let reserved = self.reserved_space.release(end);
         if reserved > 0 {

@@ -1,30 +1,27 @@
-//! Completes the files of the active segment: its indexes while it grows, and all of them at a roll or a clean stop.
+//! Completes the files of the active segment: its indexes while it grows, and all of them at a roll.
 
 use std::io;
-use std::rc::Rc;
 
 use corelane_core::base::Offset;
 use corelane_core::limits::UNWRITTEN_INDEX_ENTRIES_MAX;
 use corelane_core::log::index::UnwrittenEntries;
 use corelane_core::log::names::SegmentFileKind;
-use corelane_core::partition::Segment;
 
 use crate::storage::disk::{path_of, remove_all};
-use crate::storage::local::LogWriter;
-use crate::storage::log::State;
+use crate::storage::local::locks::Writer;
 use crate::sys::{OpenMode, Sys};
 
-impl<S: Sys> LogWriter<S> {
+impl<S: Sys> Writer<S> {
     /// Whether enough index entries have come together to write them.
-    pub(in crate::storage) fn index_is_due(&self) -> bool {
+    pub(super) fn index_is_due(&self) -> bool {
         self.machine.borrow().index().unwritten_entries() >= UNWRITTEN_INDEX_ENTRIES_MAX
     }
 
     /// Writes the index entries that are only in memory. The batches that they point at are written already, so an
     /// index never runs ahead of its log.
-    pub(in crate::storage) async fn flush_index(&self) -> io::Result<()> {
+    pub(super) async fn flush_index(&self) -> io::Result<()> {
         let UnwrittenEntries { offset_position, offset_entries, time_position, time_entries } =
-            self.machine.borrow_mut().index_mut().take_unwritten();
+            self.machine.change(|machine| machine.index_mut().take_unwritten());
         let base = self.machine.borrow().active().base;
         // Order: recovery notices a time entry too many, but not one too few.
         if !time_entries.is_empty() {
@@ -38,7 +35,7 @@ impl<S: Sys> LogWriter<S> {
                 .write(|| self.sys.write_at(&file, offset_position, vec![offset_entries.clone()]))
                 .await?;
         }
-        self.machine.borrow_mut().index_mut().evict_written();
+        self.machine.change(|machine| machine.index_mut().evict_written());
         Ok(())
     }
 
@@ -46,7 +43,7 @@ impl<S: Sys> LogWriter<S> {
     ///
     /// A crash in between leaves no new file or empty ones. The next start opens them as an empty segment or removes
     /// them.
-    pub(in crate::storage) async fn roll(self: &Rc<Self>, base: Offset, on_rolled: impl FnOnce()) -> io::Result<()> {
+    pub(in crate::storage) async fn roll(&self, base: Offset, on_rolled: impl FnOnce()) -> io::Result<()> {
         let log_end = self.machine.borrow().log_end();
         if base == self.machine.borrow().active().base {
             // A failed write has discarded the batches that filled the segment.
@@ -62,7 +59,7 @@ impl<S: Sys> LogWriter<S> {
         // The truncation must be synced: once there is a next segment, a start trusts the length of this file.
         self.leave_direct_io(true).await?;
         let reserved = self.release_reserved().await?;
-        self.machine.borrow_mut().index_mut().finish();
+        self.machine.change(|machine| machine.index_mut().finish());
         self.flush_index().await?;
         self.files.close_active_indexes();
         self.snapshot_before_roll(log_end).await?;
@@ -75,11 +72,12 @@ impl<S: Sys> LogWriter<S> {
         self.files.begin_segment(base, next_log);
         self.unsynced.add_ended_log(ended, log, ended_log_permit);
         if base > log_end {
-            self.machine.borrow_mut().skip_to(base);
+            self.machine.change(|machine| machine.skip_to(base));
         }
-        self.machine.borrow_mut().roll(self.sys.wall(), self.sys.random());
+        self.machine.change(|machine| machine.roll(self.sys.wall(), self.sys.random()));
         self.assert_order();
         on_rolled();
+        self.tail.forget();
         self.writeback.restart();
         // The ended segment becomes durable in the background, and the recovery point moves with it.
         self.request_sync();
@@ -118,42 +116,5 @@ impl<S: Sys> LogWriter<S> {
             open(kind).await?;
         }
         Ok(log)
-    }
-
-    /// Writes everything that belongs to a clean stop, and makes all of it durable.
-    pub(in crate::storage) async fn finish_files(self: &Rc<Self>) -> io::Result<()> {
-        // A sync beside this one could take files off the list, and still be in flight at the end.
-        self.sync_task.hold().await;
-        let finished = self.finish_exclusively().await;
-        self.sync_task.release();
-        finished
-    }
-
-    async fn finish_exclusively(self: &Rc<Self>) -> io::Result<()> {
-        if self.state.get() == State::Fenced {
-            return Err(self.cannot_sync());
-        }
-        self.machine.borrow_mut().index_mut().finish();
-        self.flush_index().await?;
-        // The logs that are closed next need the descriptors.
-        self.files.close_active_indexes();
-        self.write_producer_snapshot().await?;
-        let log = self.files.active_log();
-        let Segment { base, bytes, .. } = *self.machine.borrow().active();
-        self.direct_io.close().await;
-        // After a clean stop a start takes the length of the file as it is, so nothing may lie behind the log's end.
-        self.sys.truncate(&log, bytes).await?;
-        let kinds = [SegmentFileKind::Log, SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex];
-        self.note_changed(kinds.map(|kind| (base, kind)));
-        let target = self.machine.borrow().sync_target();
-        if let Some(target) = target {
-            self.sync_to(target).await?;
-        }
-        while self.unsynced.limit().is_some() {
-            self.sync_files().await?;
-        }
-        self.write_leader_epochs().await?;
-        self.revoke_entries_exclusively().await?;
-        self.sync_directory().await
     }
 }

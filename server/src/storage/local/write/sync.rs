@@ -10,8 +10,8 @@ use corelane_core::partition::SyncTarget;
 
 use crate::counters::latency::Stage;
 use crate::error_hints::{WithRemedy, lacks_descriptors};
-use crate::storage::local::LogWriter;
-use crate::storage::log::State;
+use crate::storage::local::LocalLog;
+use crate::storage::state::State;
 use crate::sys::{Class, Sys};
 use crate::task_sync::Signal;
 
@@ -24,33 +24,33 @@ pub(in crate::storage) struct SyncTask {
 }
 
 impl SyncTask {
-    pub(in crate::storage) fn is_running(&self) -> bool {
+    fn is_running(&self) -> bool {
         self.is_running.get()
     }
 
     /// Waits until no sync is in flight, and lets none begin before [`release`](Self::release).
-    pub(in crate::storage) async fn hold(&self) {
+    pub(in crate::storage::local) async fn hold(&self) {
         self.ended().await;
         self.is_running.set(true);
     }
 
     /// Lets syncs begin again.
-    pub(in crate::storage) fn release(&self) {
+    pub(in crate::storage::local) fn release(&self) {
         self.is_running.set(false);
         self.synced.raise();
     }
 
     /// Waits until no sync is in flight.
-    pub(in crate::storage) async fn ended(&self) {
+    async fn ended(&self) {
         while self.is_running.get() {
             self.synced.next().await;
         }
     }
 }
 
-impl<S: Sys> LogWriter<S> {
+impl<S: Sys> LocalLog<S> {
     /// Starts a sync of everything that was written so far. If a sync is in flight, another one follows it.
-    pub(crate) fn request_sync(self: &Rc<Self>) {
+    pub(in crate::storage) fn request_sync(self: &Rc<Self>) {
         if self.state.get() == State::Fenced || self.sync_task.is_running.replace(true) {
             return;
         }
@@ -124,7 +124,7 @@ impl<S: Sys> LogWriter<S> {
     }
 
     /// Whether everything that was written is on the device, and no sync is in flight.
-    pub(in crate::storage) fn is_all_durable(&self) -> bool {
+    pub(super) fn is_all_durable(&self) -> bool {
         self.sync_target().is_none() && !self.sync_task.is_running() && self.unsynced.is_empty()
     }
 
@@ -132,8 +132,8 @@ impl<S: Sys> LogWriter<S> {
         if self.state.get() == State::Fenced { None } else { self.machine.borrow().sync_target() }
     }
 
-    /// Makes everything up to `target` durable.
-    pub(in crate::storage) async fn sync_to(self: &Rc<Self>, target: SyncTarget) -> io::Result<()> {
+    /// Makes everything up to `target` durable. Only the sync task and a [`SoleWriter`] call this.
+    pub(super) async fn sync_to(self: &Rc<Self>, target: SyncTarget) -> io::Result<()> {
         let begun = self.sys.now();
         let first = self.machine.borrow().durable_segment();
         for log in self.unsynced.begin_sync(first, target.segment(), &self.files) {
@@ -148,14 +148,14 @@ impl<S: Sys> LogWriter<S> {
         }
         self.stages.add(Stage::Sync, begun, self.sys.now());
         self.unsynced.end_sync();
-        let has_moved = self.machine.borrow_mut().synced(target);
+        let has_moved = self.machine.change(|machine| machine.synced(target));
         self.close_durable_logs();
         self.report_persisted(has_moved);
         Ok(())
     }
 
     /// Closes the logs of ended segments that are on the device.
-    pub(in crate::storage) fn close_durable_logs(&self) {
+    pub(super) fn close_durable_logs(&self) {
         self.unsynced.close_logs_below(self.machine.borrow().durable_segment());
     }
 
@@ -185,7 +185,17 @@ impl<S: Sys> LogWriter<S> {
     }
 
     /// Makes the indexes and snapshots durable that were written since their last sync.
-    pub(in crate::storage) async fn sync_files(&self) -> io::Result<()> {
+    pub(super) async fn sync_files(&self) -> io::Result<()> {
         self.retry_sync(|| self.unsynced.sync_files(&self.sys, &self.files.open_files, self.files.directory())).await
+    }
+
+    /// As [`sync_directory`](Self::sync_directory), and a failure fences the log.
+    pub(in crate::storage) async fn sync_directory_or_fence(&self) -> io::Result<()> {
+        self.sync_directory().await.inspect_err(|error| self.report_failed_sync(error))
+    }
+
+    /// Waits until no sync is in flight.
+    pub(in crate::storage) async fn syncs_ended(&self) {
+        self.sync_task.ended().await;
     }
 }

@@ -24,7 +24,6 @@ use corelane_core::log::names::SegmentFileKind;
 use crate::storage::disk::{path_of, sync_file};
 use crate::storage::local::log_files::LogFiles;
 use crate::storage::local::open_files::OpenFiles;
-use crate::storage::log::UnsyncedReport;
 use crate::sys::{OpenMode, Sys};
 use crate::task_sync::Permit;
 
@@ -33,7 +32,7 @@ pub(in crate::storage) type FileSet = BTreeSet<(Offset, SegmentFileKind)>;
 
 /// Those of a log's `files` that a run without a clean stop may have left unsynced. After a kill they look right,
 /// from the page cache.
-pub(in crate::storage) fn left_by_crash(mut files: FileSet, recovery_point: Offset) -> FileSet {
+pub(in crate::storage::local) fn left_by_crash(mut files: FileSet, recovery_point: Offset) -> FileSet {
     // A recovery point at the very end of a segment may be older than the roll.
     let first = files.iter().rfind(|(base, kind)| *kind == SegmentFileKind::Log && *base < recovery_point);
     let first = first.map_or(Offset(0), |(base, _)| *base);
@@ -71,7 +70,7 @@ pub(in crate::storage) struct Unsynced<S: Sys> {
 
 impl<S: Sys> Unsynced<S> {
     /// For a log that was just opened: `files` and the directory's names may not be on the device.
-    pub(in crate::storage) fn new(files: FileSet, durable: Offset) -> Self {
+    pub(in crate::storage::local) fn new(files: FileSet, durable: Offset) -> Self {
         Self {
             bytes: Cell::new(0),
             since: Cell::new(None),
@@ -87,12 +86,12 @@ impl<S: Sys> Unsynced<S> {
     }
 
     /// Whether nothing but the active segment's file can need a sync.
-    pub(in crate::storage) fn is_empty(&self) -> bool {
+    pub(in crate::storage::local) fn is_empty(&self) -> bool {
         !self.has_new_names.get() && self.limit().is_none() && self.ended_logs.borrow().is_empty()
     }
 
     /// Counts appended bytes. Returns true and resets the count once there are so many that a recovery would take long.
-    pub(in crate::storage) fn add_bytes(&self, bytes: u64) -> bool {
+    pub(super) fn add_bytes(&self, bytes: u64) -> bool {
         self.appended_bytes.set(self.appended_bytes.get() + bytes);
         let bytes = self.bytes.get() + bytes;
         let is_much = bytes >= UNSYNCED_BYTES_MAX;
@@ -101,24 +100,24 @@ impl<S: Sys> Unsynced<S> {
     }
 
     /// Notes that records were written at `now` which need a sync.
-    pub(in crate::storage) fn note_record(&self, now: Monotonic) {
+    pub(super) fn note_record(&self, now: Monotonic) {
         if self.since.get().is_none() {
             self.since.set(Some(now));
         }
     }
 
     /// Age of the oldest record that no sync covers.
-    pub(in crate::storage) fn age_ms(&self, now: Monotonic) -> Option<u64> {
+    pub(in crate::storage::local) fn age_ms(&self, now: Monotonic) -> Option<u64> {
         self.since.get().map(|since| now.since_ns(since) / 1_000_000)
     }
 
     /// The recovery point must not pass this offset.
-    pub(in crate::storage) fn limit(&self) -> Option<Offset> {
+    pub(in crate::storage::local) fn limit(&self) -> Option<Offset> {
         self.syncing_limit.get().or(self.limit.get())
     }
 
     /// Lists files that have changed while the log was written up to `written`.
-    pub(in crate::storage) fn add_files(
+    pub(in crate::storage::local) fn add_files(
         &self,
         files: impl IntoIterator<Item = (Offset, SegmentFileKind)>,
         written: Offset,
@@ -128,34 +127,34 @@ impl<S: Sys> Unsynced<S> {
     }
 
     /// Follows a truncation, which can move the log's offsets in either direction.
-    pub(in crate::storage) fn clamp_limit(&self, durable: Offset, written: Offset) {
+    pub(in crate::storage::local) fn clamp_limit(&self, durable: Offset, written: Offset) {
         for limit in [&self.limit, &self.syncing_limit] {
             limit.update(|limit| limit.map(|limit| limit.clamp(durable, written)));
         }
     }
 
     /// Notes that the directory has a new name.
-    pub(in crate::storage) fn add_name(&self) {
+    pub(in crate::storage::local) fn add_name(&self) {
         self.has_new_names.set(true);
     }
 
     /// Keeps the `.log` of a segment that has ended open until it is synced.
-    pub(in crate::storage) fn add_ended_log(&self, base: Offset, log: S::File, permit: Permit) {
+    pub(super) fn add_ended_log(&self, base: Offset, log: S::File, permit: Permit) {
         self.ended_logs.borrow_mut().insert(base, EndedLog { log, _permit: permit });
     }
 
     /// Closes the logs of ended segments below `durable_segment`, the first that may not be on the device.
-    pub(in crate::storage) fn close_logs_below(&self, durable_segment: Offset) {
+    pub(super) fn close_logs_below(&self, durable_segment: Offset) {
         self.ended_logs.borrow_mut().retain(|base, _| *base >= durable_segment);
     }
 
     /// Closes all logs of ended segments: no sync will follow.
-    pub(in crate::storage) fn close_logs(&self) {
+    pub(in crate::storage::local) fn close_logs(&self) {
         self.ended_logs.borrow_mut().clear();
     }
 
     /// Begins a sync of the segments from `first` to `last`. Returns their logs.
-    pub(in crate::storage) fn begin_sync(&self, first: Offset, last: Offset, files: &LogFiles<S>) -> Vec<S::File> {
+    pub(super) fn begin_sync(&self, first: Offset, last: Offset, files: &LogFiles<S>) -> Vec<S::File> {
         self.syncing.set((self.appended_bytes.get(), self.since.take()));
         let ended = self.ended_logs.borrow();
         let last_log = if ended.contains_key(&last) { None } else { files.log(last) };
@@ -164,22 +163,22 @@ impl<S: Sys> Unsynced<S> {
     }
 
     /// Notes that the sync in flight has succeeded.
-    pub(in crate::storage) fn end_sync(&self) {
+    pub(super) fn end_sync(&self) {
         let (bytes, _) = self.syncing.take();
         self.note_on_device(bytes);
     }
 
-    pub(in crate::storage) fn appended_bytes(&self) -> u64 {
+    pub(super) fn appended_bytes(&self) -> u64 {
         self.appended_bytes.get()
     }
 
     /// That many of the appended bytes are on the device. Syncs, direct writes and the journal overtake each other.
-    pub(in crate::storage) fn note_on_device(&self, bytes: u64) {
+    pub(super) fn note_on_device(&self, bytes: u64) {
         self.durable_bytes.update(|before| before.max(bytes));
     }
 
     /// The amount and age of the data that a loss of power would lose.
-    pub(in crate::storage) fn report(&self, now: Monotonic) -> UnsyncedReport {
+    pub(in crate::storage::local) fn report(&self, now: Monotonic) -> UnsyncedReport {
         let (_, syncing_since) = self.syncing.get();
         let since = syncing_since.or(self.since.get());
         UnsyncedReport {
@@ -189,12 +188,7 @@ impl<S: Sys> Unsynced<S> {
     }
 
     /// Syncs the indexes and snapshots.
-    pub(in crate::storage) async fn sync_files(
-        &self,
-        sys: &S,
-        open_files: &OpenFiles<S>,
-        directory: &Path,
-    ) -> io::Result<()> {
+    pub(super) async fn sync_files(&self, sys: &S, open_files: &OpenFiles<S>, directory: &Path) -> io::Result<()> {
         let files = self.files.take();
         let limit = self.limit.take();
         if files.is_empty() {
@@ -215,7 +209,7 @@ impl<S: Sys> Unsynced<S> {
     }
 
     /// Syncs the directory if it has new names.
-    pub(in crate::storage) async fn sync_names(&self, sys: &S, directory: &Path) -> io::Result<()> {
+    pub(super) async fn sync_names(&self, sys: &S, directory: &Path) -> io::Result<()> {
         if self.has_new_names.replace(false)
             && let Err(error) = sys.sync_directory(directory.to_owned()).await
         {
@@ -224,6 +218,14 @@ impl<S: Sys> Unsynced<S> {
         }
         Ok(())
     }
+}
+
+/// Records that are not on the device, and that a loss of power would take.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct UnsyncedReport {
+    pub bytes: u64,
+    /// Milliseconds since the first of them was written.
+    pub age_ms: u64,
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use corelane_core::base::{FilePosition, Monotonic};
 use corelane_core::limits::{PAGE_BYTES_MAX, WRITEBACK_BYTES, WRITEBACK_BYTES_MIN, WRITEBACK_INTERVAL_MS};
 
-use crate::storage::local::LogWriter;
+use crate::storage::local::LocalLog;
 use crate::sys::Sys;
 
 /// How far the writeback of the active segment was started, and when.
@@ -20,12 +20,12 @@ pub(in crate::storage) struct Writeback {
 
 impl Writeback {
     /// Everything below `position` needs no writeback.
-    pub(in crate::storage) fn new(position: FilePosition) -> Self {
+    pub(in crate::storage::local) fn new(position: FilePosition) -> Self {
         Self { end: Cell::new(position), started: Cell::default() }
     }
 
     /// Starts over for a new segment.
-    pub(in crate::storage) fn restart(&self) {
+    pub(in crate::storage::local) fn restart(&self) {
         self.end.set(FilePosition(0));
     }
 
@@ -46,9 +46,9 @@ impl Writeback {
     }
 }
 
-impl<S: Sys> LogWriter<S> {
+impl<S: Sys> LocalLog<S> {
     /// Starts the writeback of the active segment up to `written`, if it is due.
-    pub(in crate::storage) fn start_writeback(self: &Rc<Self>, written: FilePosition, now: Monotonic) {
+    pub(super) fn start_writeback(self: &Rc<Self>, written: FilePosition, now: Monotonic) {
         let Some((start, bytes)) = self.writeback.next_range(written, now) else { return };
         let started = self.sys.writeback(&self.files.active_log(), start, bytes);
         self.sys.spawn("writeback", async move {

@@ -10,11 +10,12 @@
 //! | acknowledged, strict topic | the device | there | there | yes |
 //!
 //! The [`task`] takes batches from the queue. Only one runs at a time, which keeps their order. Writes that bypass the
-//! page cache have a table of their own (`writer::direct_io`), and so has the [`journal`](super::journal).
+//! page cache have a table of their own (`local::write::direct_io`), and so has the journal (`disk::journal`).
 
 pub(super) mod passes;
 pub(super) mod pending;
 pub(super) mod queue;
+pub(super) mod refusals;
 pub(super) mod replica;
 pub(super) mod results;
 pub(super) mod runner;
@@ -30,15 +31,16 @@ use std::sync::Arc;
 use corelane_coordinators::coordinator::TransactionVerification;
 use corelane_core::base::{Offset, ProducerEpoch, ProducerId, Timestamp};
 use corelane_core::protocol::ErrorCode;
-use corelane_core::record::AppendError;
 use corelane_core::record::{
-    AppendRules, Batch, BatchHeader, BatchOptions, CodecError, EndMarker, ProducedRecords, ValidBatch,
+    AppendError, AppendRules, Batch, BatchHeader, BatchOptions, CodecError, EndMarker, ProducedRecords, ValidBatch,
 };
 use corelane_core::replication::PartitionKey;
 
 use self::queue::QueuedBatch;
 use self::results::{AppendResults, ResultSlot};
-use super::{PartitionLog, State};
+use super::PartitionLog;
+use crate::storage::local::Writer;
+use crate::storage::state::State;
 use crate::sys::Sys;
 
 /// The message for a batch that [`follows`](AppendItem::follows) a refused one.
@@ -151,13 +153,13 @@ impl<S: Sys> PartitionLog<S> {
         }
     }
 
-    pub(in crate::storage) fn queued(&self, batch: Incoming, acks: Acks, result: ResultSlot) -> QueuedBatch {
+    pub(super) fn queued(&self, batch: Incoming, acks: Acks, result: ResultSlot) -> QueuedBatch {
         QueuedBatch { batch, since: self.sys.recent(), acks, follows: false, result }
     }
 
     /// Puts a batch into the queue, and starts the task that takes from it unless it runs or the write batcher defers
     /// it.
-    pub(in crate::storage) fn enqueue(self: &Rc<Self>, queued: QueuedBatch) {
+    pub(super) fn enqueue(self: &Rc<Self>, queued: QueuedBatch) {
         self.markers.supersede(|| queued.batch.header().map(|header| header.producer_id()));
         // Order: producers look for the leader after this error, but not after NOT_ENOUGH_REPLICAS.
         if !matches!(queued.batch, Incoming::Replicated(..))
@@ -180,29 +182,32 @@ impl<S: Sys> PartitionLog<S> {
         }
         let bytes = queued.batch.bytes();
         self.queue.push(queued);
-        if !self.queue.is_running() && !self.write_batcher.defer(self, bytes) {
-            self.queue.start();
-            self.start_drain();
+        if !self.local.has_writer() && !self.write_batcher.defer(self, bytes) {
+            self.start_drain(self.local.try_writer());
         }
     }
 
     /// Writes the appends that the write batcher has deferred, unless a later append has already started that.
-    pub(in crate::storage) fn write_deferred(self: &Rc<Self>) {
-        if self.queue.start_deferred() {
-            self.start_drain();
+    fn write_deferred(self: &Rc<Self>) {
+        self.start_drain(self.local.deferred_writer());
+    }
+
+    /// Has the queue's task end the active segment, and waits until it has tried.
+    pub(in crate::storage) async fn roll_active_segment(self: &Rc<Self>) {
+        let attempts = self.queue.roll_attempts();
+        self.queue.request_roll();
+        self.start_drain(self.local.idle_writer());
+        while self.state.get() == State::Serving && self.queue.roll_attempts() == attempts {
+            self.queue.roll_attempted().await;
         }
     }
 
-    /// Runs the queue's task although no batch was queued.
-    pub(in crate::storage) fn drain_if_idle(self: &Rc<Self>) {
-        if self.queue.start_if_idle() {
-            self.start_drain();
+    /// Runs the queue's task if the caller has got the append lock. Otherwise its holder handles the queue.
+    fn start_drain(self: &Rc<Self>, writer: Option<Writer<S>>) {
+        if let Some(writer) = writer {
+            self.schedule_housekeeping();
+            self.write_batcher.drain(&self.sys, self.appender(writer));
         }
-    }
-
-    fn start_drain(self: &Rc<Self>) {
-        self.schedule_housekeeping();
-        self.write_batcher.drain(self);
     }
 
     /// The error for appends to a partition that does not serve.
@@ -224,16 +229,16 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Answers every append that is acknowledged.
-    pub(in crate::storage) fn acknowledge(&self) {
+    pub(super) fn acknowledge(&self) {
         let machine = self.machine.borrow();
         self.pending.acknowledge(machine.acknowledged(), machine.acknowledged_by_all());
     }
 
     /// Refuses all appends that were not written. The others are in the log; the next sync decides on them.
-    pub(in crate::storage) fn refuse_unwritten(self: &Rc<Self>, error: &AppendError) {
+    fn refuse_unwritten(self: &Rc<Self>, error: &AppendError) {
         self.pending.refuse_above(self.machine.borrow().written(), error);
         if !self.pending.is_empty() {
-            self.writer.request_sync();
+            self.local.request_sync();
         }
     }
 }

@@ -50,7 +50,7 @@ impl PendingAppends {
 
     /// Answers every append whose end is acknowledged: by this node, or by all replicas where the producer waits for
     /// them.
-    pub(in crate::storage) fn acknowledge(&self, by_leader: Offset, by_all: Offset) {
+    pub(in crate::storage::log) fn acknowledge(&self, by_leader: Offset, by_all: Offset) {
         let acknowledged = |append: &mut PendingAppend| match append.acks {
             Acks::Leader => append.end <= by_leader,
             Acks::All => append.end <= by_all,
@@ -61,14 +61,14 @@ impl PendingAppends {
     }
 
     /// Refuses every append that ends above `written`.
-    pub(in crate::storage) fn refuse_above(&self, written: Offset, error: &AppendError) {
+    pub(super) fn refuse_above(&self, written: Offset, error: &AppendError) {
         let unwritten: Vec<PendingAppend> = self.0.borrow_mut().extract_if(.., |append| append.end > written).collect();
         for append in unwritten {
             append.result.fill(Err(error.clone()));
         }
     }
 
-    pub(in crate::storage) fn refuse_all(&self, error: &AppendError) {
+    pub(in crate::storage::log) fn refuse_all(&self, error: &AppendError) {
         let pending = self.0.take();
         for append in pending {
             append.result.fill(Err(error.clone()));

@@ -14,13 +14,12 @@ use std::rc::Rc;
 
 use corelane_core::base::Offset;
 use corelane_core::limits::APPEND_GROUP_BATCHES_MAX;
-use corelane_core::partition::Leadership;
+use corelane_core::partition::{Leadership, Partition};
 use corelane_core::protocol::ErrorCode;
-use corelane_core::record::AppendError;
-use corelane_core::record::{Batch, EndMarker};
+use corelane_core::record::{AppendError, Batch, EndMarker};
 
 use super::{Acks, Incoming};
-use crate::storage::log::{OnProgress, PartitionLog};
+use crate::storage::log::{LedSince, OnProgress, PartitionLog};
 use crate::sys::Sys;
 
 impl<S: Sys> PartitionLog<S> {
@@ -70,7 +69,7 @@ impl<S: Sys> PartitionLog<S> {
         self.switch_to(leadership);
         if let Leadership::Theirs(_) = leadership {
             // Finish the writes in progress, so that the next fetch starts at the log's final end.
-            self.queue.drained().await;
+            self.local.appends_drained().await;
         }
         self.high_watermark_moved();
         Ok(())
@@ -89,11 +88,11 @@ impl<S: Sys> PartitionLog<S> {
             (self.machine.borrow().leadership(), leadership),
             (Leadership::Ours(before), Leadership::Ours(after)) if before.0.checked_add(1) == Some(after.0)
         );
-        self.machine.borrow_mut().set_leadership(leadership);
+        self.machine.change(|machine| machine.set_leadership(leadership));
         self.takeover.note_leadership(&self.machine.borrow());
         if !goes_on {
-            self.led_since.set((self.sys.now(), self.machine.borrow().log_end()));
-            self.led_since_epoch.set(leadership.epoch());
+            let end = self.machine.borrow().log_end();
+            self.led_since.set(LedSince { at: self.sys.now(), end, epoch: leadership.epoch() });
         }
         self.notify_readers();
         if let Leadership::Theirs(_) = leadership {
@@ -119,15 +118,30 @@ impl<S: Sys> PartitionLog<S> {
     pub(crate) fn end_replication(&self) {
         self.on_progress.take();
         self.has_min_isr.set(true);
-        self.machine.borrow_mut().clear_replicated();
+        self.machine.change(Partition::clear_replicated);
         self.high_watermark_moved();
     }
 
     /// Records the offset up to which the log is on enough replicas.
     pub(crate) fn set_replicated(&self, offset: Offset) {
-        if self.machine.borrow_mut().set_replicated(offset) {
+        if self.machine.change(|machine| machine.set_replicated(offset)) {
             self.high_watermark_moved();
         }
+    }
+
+    /// Precedes the batches of a leader's response, which has this high watermark.
+    pub(crate) fn expect_replicated(&self, leader_high_watermark: Offset) {
+        self.machine.change(|machine| machine.expect_replicated(leader_high_watermark, self.sys.recent_wall()));
+    }
+
+    /// Whether a follower's start has risen, and the caller must write it to the checkpoint.
+    pub(crate) fn begin_storing_start(&self) -> bool {
+        self.machine.change(Partition::begin_storing_start)
+    }
+
+    /// Follows that write. Only a stored start is reported to the leader.
+    pub(crate) fn end_storing_start(&self, is_stored: bool) {
+        self.machine.change(|machine| machine.end_storing_start(is_stored));
     }
 
     pub(crate) fn has_min_isr(&self) -> bool {

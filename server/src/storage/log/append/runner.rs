@@ -3,47 +3,53 @@
 //! That task nearly always ends at its first poll. So a shard keeps one future and its buffers, and gives it one log
 //! after the other. If the future has to wait, it stays with that log as a real task, and the next log gets a new one.
 
-use std::cell::RefCell;
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use super::task::WriteGroup;
-use crate::storage::log::PartitionLog;
+use crate::storage::log::locks::Appender;
 use crate::sys::Sys;
 use crate::task_sync::LocalBoxFuture;
 
-pub(in crate::storage) struct TaskRunner<S: Sys> {
-    /// The log in work. The future takes it when it is done, and [`run`](Self::run) if the future has to wait.
-    log: Rc<RefCell<Option<Rc<PartitionLog<S>>>>>,
+pub(super) struct TaskRunner<S: Sys> {
+    handover: Rc<Handover<S>>,
     future: LocalBoxFuture<'static, ()>,
 }
 
+struct Handover<S: Sys> {
+    next: Cell<Option<Appender<S>>>,
+    /// The future clears it when it is done with a log, and [`TaskRunner::run`] if the future has to wait.
+    is_in_first_poll: Cell<bool>,
+}
+
 impl<S: Sys> TaskRunner<S> {
-    pub(in crate::storage) fn new() -> Self {
-        let log = Rc::<RefCell<Option<Rc<PartitionLog<S>>>>>::default();
-        let given = Rc::clone(&log);
+    pub(super) fn new() -> Self {
+        let handover = Rc::new(Handover::<S> { next: Cell::new(None), is_in_first_poll: Cell::new(false) });
+        let shared = Rc::clone(&handover);
         let future = Box::pin(async move {
             let mut group = WriteGroup::default();
             loop {
-                let log = poll_fn(|_| given.borrow().clone().map_or(Poll::Pending, Poll::Ready)).await;
-                log.drain_with(&mut group).await;
-                if given.take().is_none() {
+                let appender = poll_fn(|_| shared.next.take().map_or(Poll::Pending, Poll::Ready)).await;
+                appender.drain_with(&mut group).await;
+                if !shared.is_in_first_poll.take() {
                     return;
                 }
             }
         });
-        Self { log, future }
+        Self { handover, future }
     }
 
     /// Drains the queue of a log. Returns the runner if it is free again.
-    pub(in crate::storage) fn run(mut self, log: &Rc<PartitionLog<S>>) -> Option<Self> {
-        self.log.replace(Some(Rc::clone(log)));
+    pub(super) fn run(mut self, sys: &S, appender: Appender<S>) -> Option<Self> {
+        self.handover.next.set(Some(appender));
+        self.handover.is_in_first_poll.set(true);
         let _pending = self.future.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-        if self.log.take().is_none() {
+        if !self.handover.is_in_first_poll.take() {
             return Some(self);
         }
-        log.sys.spawn("append", self.future);
+        sys.spawn("append", self.future);
         None
     }
 }

@@ -1,42 +1,22 @@
-//! Notices work that waits for a disk that hangs. A slow sync that nobody waits for does not count.
+//! Notices appends that wait for a disk that hangs. A slow sync that nobody waits for does not count.
 //!
 //! Intervals are counted instead of the time, so that a pause of the whole process is only one of them.
 
 use std::cell::Cell;
-use std::pin::Pin;
 
 use corelane_core::base::Offset;
 use corelane_core::limits::HOUSEKEEPING_INTERVAL_MS;
 
-use crate::storage::log::{PartitionLog, State};
+use crate::storage::log::PartitionLog;
+use crate::storage::state::State;
 use crate::sys::Sys;
-use crate::task_sync::{Either, first_of};
-
-/// Awaits work on a disk. Returns `None` once `progress` has had the same value for `ms`.
-pub(crate) async fn unless_stalled<S: Sys, F: Future, P: PartialEq>(
-    sys: &S,
-    ms: u64,
-    mut work: Pin<&mut F>,
-    progress: impl Fn() -> P,
-) -> Option<F::Output> {
-    let mut waited_ms = 0;
-    while waited_ms < ms {
-        let before = progress();
-        let interval = sys.sleep_until(sys.now().plus_ms(HOUSEKEEPING_INTERVAL_MS));
-        if let Either::First(outcome) = first_of(work.as_mut(), interval).await {
-            return Some(outcome);
-        }
-        waited_ms = if progress() == before { waited_ms + HOUSEKEEPING_INTERVAL_MS } else { 0 };
-    }
-    None
-}
 
 #[derive(Default)]
 pub(in crate::storage) struct Stall {
     /// The offset at which appends have waited since the last sample, and for how many milliseconds.
     waited: Cell<Option<(Offset, u64)>>,
     /// A paused log tries its disk. Unlike the recovery that follows, this takes only a few system calls.
-    pub(in crate::storage) is_probing: Cell<bool>,
+    pub(super) is_probing: Cell<bool>,
     /// The queue waits for a computation.
     is_computing: Cell<bool>,
 }
@@ -49,7 +29,7 @@ impl<S: Sys> PartitionLog<S> {
         // A truncation holds the queue too, and may read a whole segment.
         let is_excused = self.is_being_truncated() || self.stall.is_computing.get();
         let is_waiting = match self.state.get() {
-            State::Serving => stored < machine.log_end() || (self.queue.is_running() && !is_excused),
+            State::Serving => stored < machine.log_end() || (self.local.has_writer() && !is_excused),
             State::Paused => self.stall.is_probing.get(),
             State::Fenced | State::Closed => false,
         };
@@ -65,7 +45,7 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Awaits the validation of a batch. It may take seconds, and batches that are all refused keep the queue busy
     /// without moving an offset. Neither says anything about the disk.
-    pub(in crate::storage) async fn excuse_wait<T>(&self, validation: impl Future<Output = T>) -> T {
+    pub(super) async fn excuse_wait<T>(&self, validation: impl Future<Output = T>) -> T {
         self.stall.is_computing.set(true);
         let result = validation.await;
         self.stall.is_computing.set(false);

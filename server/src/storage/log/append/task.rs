@@ -9,24 +9,22 @@
 
 use std::io;
 use std::mem::take;
-use std::rc::Rc;
 
 use corelane_core::base::FilePosition;
 use corelane_core::limits::{APPEND_GROUP_BATCHES_MAX, APPEND_GROUP_BYTES_MAX};
 use corelane_core::log::roll::segment_base_for;
-use corelane_core::partition::{Admission, Admitted, Leadership};
-use corelane_core::protocol::ErrorCode;
-use corelane_core::record::AppendError;
-use corelane_core::record::{ProducedRecords, StampedBatch};
+use corelane_core::partition::{Admission, Admitted};
+use corelane_core::record::{AppendError, ProducedRecords, StampedBatch};
 
 use super::pending::PendingAppend;
 use super::queue::QueuedBatch;
-use super::{Appended, BEHIND_REFUSAL, Incoming};
+use super::{Appended, Incoming};
 use crate::counters::latency::Stage;
 use crate::storage::local::WriteError;
-use crate::storage::log::{PartitionLog, State};
+use crate::storage::log::locks::Appender;
+use crate::storage::state::State;
 use crate::sys::Sys;
-use crate::task_sync::Either;
+use crate::task_sync::{Either, LocalBoxFuture};
 
 /// Batches that were admitted for one write.
 #[derive(Default)]
@@ -51,15 +49,18 @@ impl WriteGroup {
     }
 }
 
-impl<S: Sys> PartitionLog<S> {
-    /// Handles everything in the queue. The caller has noted there that the task starts.
-    pub(in crate::storage) async fn drain(self: Rc<Self>) {
-        self.drain_with(&mut WriteGroup::default()).await;
+impl<S: Sys> Appender<S> {
+    /// Handles everything in the queue, and releases the append lock.
+    pub(in crate::storage) fn drain(self) -> LocalBoxFuture<'static, ()> {
+        Box::pin(async move { self.drain_with(&mut WriteGroup::default()).await })
     }
 
-    pub(in crate::storage) async fn drain_with(self: &Rc<Self>, group: &mut WriteGroup) {
+    pub(super) async fn drain_with(mut self, group: &mut WriteGroup) {
         // A small batch may still fit into the segment's last block, and would keep its deleted records on a full disk.
-        if self.state.get() == State::Serving && self.wholly_deleted().is_some() && self.disk_is_full().await {
+        if self.state.get() == State::Serving
+            && self.local.wholly_deleted().is_some()
+            && self.local.disk_is_full().await
+        {
             self.queue.request_roll();
         }
         loop {
@@ -81,21 +82,25 @@ impl<S: Sys> PartitionLog<S> {
             }
             // Order: nothing is taken from the queue while the write or the roll is in progress.
             if !group.batches.is_empty() {
-                self.write(group).await;
+                let written = self.write(group).await;
                 group.clear();
+                match written {
+                    Ok(()) => {}
+                    Err(WriteError::Recoverable(what, error)) => self = self.write_failed(what, &error).await,
+                    Err(WriteError::Torn(error)) => self.fence("write", &error),
+                }
             }
             if must_roll
                 && self.state.get() == State::Serving
                 && let Err(error) = self.roll().await
             {
-                self.write_failed("roll", &error).await;
+                self = self.write_failed("roll", &error).await;
             }
             if is_roll_requested {
                 self.queue.note_roll_attempt();
             }
-            if self.queue.end_if_done() {
-                return;
-            }
+            let Some(appender) = self.release() else { return };
+            self = appender;
             self.sys.pace().await;
         }
     }
@@ -115,7 +120,7 @@ impl<S: Sys> PartitionLog<S> {
             match self.sys.spawn_blocking(usual).await {
                 Either::First(opened) => opened,
                 Either::Second((open, records)) => {
-                    let _turn = self.wide_windows.turn(&self.sys).await;
+                    let _permit = self.wide_windows.acquire(&self.sys).await;
                     self.sys.spawn_blocking(move || open(&records)).await
                 }
             }
@@ -132,44 +137,19 @@ impl<S: Sys> PartitionLog<S> {
     /// Has the partition's state decide on a batch, which may be refused. False if the batch was put back because the
     /// segment must end first.
     fn admit(&self, group: &mut WriteGroup, queued: QueuedBatch) -> bool {
-        if self.state.get() != State::Serving {
-            queued.refuse(self.unavailable());
+        if let Some(error) = self.refusal(&queued) {
+            queued.refuse(error);
             return true;
         }
-        let (admission, log_start) = {
-            let wall = self.sys.recent_wall();
-            let mut machine = self.machine.borrow_mut();
-            // Leadership may have changed since the batch was queued.
-            let is_led = matches!(machine.leadership(), Leadership::Ours(_));
-            if is_led == matches!(queued.batch, Incoming::Replicated(..)) {
-                queued.refuse(self.led_elsewhere());
-                return true;
-            }
-            if queued.follows && queued.header().is_some_and(|it| machine.producers().may_lack_predecessor(&it)) {
-                queued.refuse(AppendError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, BEHIND_REFUSAL));
-                return true;
-            }
-            if let Some(error) = self.producer_refusal(&machine, &queued.batch) {
-                queued.refuse(error);
-                return true;
-            }
-            if !self.credit.borrow().spend(queued.batch.bytes() as u64)
-                && let Some(error) = self.floor_refusal(&machine, &queued.batch)
-            {
-                queued.refuse(error);
-                return true;
-            }
-            let admission = match &queued.batch {
-                Incoming::Valid(valid) => machine.admit(valid, wall),
-                Incoming::Marker(valid, marker, raises_epoch) => {
-                    machine.admit_marker(valid, *marker, *raises_epoch, wall)
-                }
-                Incoming::Replicated(batch, marker, after) => machine.admit_replicated(batch, *marker, *after, wall),
-                Incoming::Unopened(..) => unreachable!("it was opened when it was taken from the queue"),
-            };
-            self.counted_producers.update(&machine);
-            (admission, machine.log_start())
-        };
+        let wall = self.sys.recent_wall();
+        let admission = self.machine.change(|machine| match &queued.batch {
+            Incoming::Valid(valid) => machine.admit(valid, wall),
+            Incoming::Marker(valid, marker, raises_epoch) => machine.admit_marker(valid, *marker, *raises_epoch, wall),
+            Incoming::Replicated(batch, marker, after) => machine.admit_replicated(batch, *marker, *after, wall),
+            Incoming::Unopened(..) => unreachable!("it was opened when it was taken from the queue"),
+        });
+        self.counted_producers.update(&self.machine.borrow());
+        let log_start = self.machine.borrow().log_start();
         match admission {
             Admission::Roll => {
                 self.queue.put_back(queued);
@@ -201,13 +181,12 @@ impl<S: Sys> PartitionLog<S> {
         true
     }
 
-    async fn write(self: &Rc<Self>, group: &mut WriteGroup) {
+    async fn write(&self, group: &mut WriteGroup) -> Result<(), WriteError> {
         let WriteGroup { position, ref mut batches, bytes, ref mut appends, client_records, client_bytes } = *group;
         let position = position.expect("a group with bytes has a place");
         let begun = self.sys.recent();
         appends.iter().for_each(|append| self.stages.add(Stage::Queue, append.since(), begun));
         self.pending.add(appends);
-        self.tail.note_write(self.machine.borrow().active().base, position, bytes, batches);
         let on_written = |written, has_moved| {
             self.stages.add(Stage::Append, begun, written);
             // Followers may read what consumers may not see yet.
@@ -223,12 +202,7 @@ impl<S: Sys> PartitionLog<S> {
             }
             self.load.note_write(bytes as u64);
         };
-        let Err(error) = self.writer.append(position, batches, bytes, on_written).await else { return };
-        batches.clear();
-        match error {
-            WriteError::Recoverable(what, error) => self.write_failed(what, &error).await,
-            WriteError::Torn(error) => self.fence("write", &error),
-        }
+        self.writer.append(position, batches, bytes, on_written).await.inspect_err(|_| batches.clear())
     }
 
     /// Ends the active segment and begins the next at the log's end. An empty segment ends only in front of a large gap
@@ -239,11 +213,7 @@ impl<S: Sys> PartitionLog<S> {
             let waiting = if machine.active().bytes == 0 { self.queue.next_replicated() } else { None };
             waiting.map_or(machine.log_end(), |header| segment_base_for(&header).max(machine.log_end()))
         };
-        let on_rolled = || {
-            // A follower may have skipped a gap.
-            self.notify_readers();
-            self.tail.forget();
-        };
-        self.writer.roll(base, on_rolled).await
+        // A follower may have skipped a gap.
+        self.writer.roll(base, || self.notify_readers()).await
     }
 }

@@ -15,21 +15,21 @@ pub(crate) struct WideWindows {
 }
 
 /// A place in the line, which is given up on drop.
-pub(in crate::storage) struct Turn<'a>(&'a WideWindows);
+pub(in crate::storage) struct Permit<'a>(&'a WideWindows);
 
 impl WideWindows {
     /// Waits for those that have come earlier.
-    pub(in crate::storage) async fn turn<S: Sys>(&self, sys: &S) -> Turn<'_> {
+    pub(super) async fn acquire<S: Sys>(&self, sys: &S) -> Permit<'_> {
         let place = self.begun.fetch_add(1, Ordering::Relaxed);
-        let turn = Turn(self);
+        let permit = Permit(self);
         while place > self.ended.load(Ordering::Relaxed) {
             sys.sleep_until(sys.now().plus_ms(WIDE_WINDOW_CHECK_MS)).await;
         }
-        turn
+        permit
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for Permit<'_> {
     fn drop(&mut self) {
         self.0.ended.fetch_add(1, Ordering::Relaxed);
     }

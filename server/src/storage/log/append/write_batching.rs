@@ -6,7 +6,7 @@
 //! shard, and a single append is written at once. Writes beyond the shard's budget wait for a turn. A later append to
 //! the same partition stays behind them in its queue.
 //!
-//! These batches are in the row *queued* of the table in [`append`](crate::storage::append): not acknowledged, visible
+//! These batches are in the row *queued* of the table in [`append`](super): not acknowledged, visible
 //! to nobody, gone after a crash.
 
 use std::cell::{Cell, RefCell};
@@ -18,6 +18,7 @@ use super::passes::{Pass, Passes};
 use super::results::AppendResults;
 use super::runner::TaskRunner;
 use crate::storage::log::PartitionLog;
+use crate::storage::log::locks::Appender;
 use crate::sys::Sys;
 
 /// The partitions of a shard that have deferred appends, and the memory that all appends reuse.
@@ -29,7 +30,7 @@ pub(crate) struct WriteBatcher<S: Sys> {
     pub(crate) passes: Rc<Passes>,
     idle_runner: Cell<Option<TaskRunner<S>>>,
     /// For the next append of a follower.
-    pub(in crate::storage) idle_results: Cell<Option<AppendResults>>,
+    pub(super) idle_results: Cell<Option<AppendResults>>,
 }
 
 impl<S: Sys> Default for WriteBatcher<S> {
@@ -56,13 +57,13 @@ impl<S: Sys> WriteBatcher<S> {
     }
 
     /// Defers an append of `bytes` that was put into the queue of `log`. False if it is to be written at once.
-    pub(in crate::storage) fn defer(&self, log: &Rc<PartitionLog<S>>, bytes: usize) -> bool {
+    pub(super) fn defer(&self, log: &Rc<PartitionLog<S>>, bytes: usize) -> bool {
         if !self.is_enabled.get() {
             return false;
         }
         self.bytes.set(self.bytes.get() + bytes);
         // A pass may have the log already, and be far from it.
-        if log.queue.defer() || self.passes.is_any_open() {
+        if log.local.defer_writer() || self.passes.is_any_open() {
             self.logs.borrow_mut().push(Rc::clone(log));
         }
         true
@@ -108,8 +109,8 @@ impl<S: Sys> WriteBatcher<S> {
     }
 
     /// Runs the task of a log's queue.
-    pub(in crate::storage) fn drain(&self, log: &Rc<PartitionLog<S>>) {
-        self.idle_runner.set(self.idle_runner.take().unwrap_or_else(TaskRunner::new).run(log));
+    pub(in crate::storage) fn drain(&self, sys: &S, appender: Appender<S>) {
+        self.idle_runner.set(self.idle_runner.take().unwrap_or_else(TaskRunner::new).run(sys, appender));
     }
 }
 

@@ -10,28 +10,30 @@
 //! | step | in memory | in the page cache | on the device | clients see |
 //! | --- | --- | --- | --- | --- |
 //! | the write fails | the producers' states count the batches that were not written | a part of them behind the good end | any part of that | their producers: an error |
-//! | ended segments are removed ([`retention`](crate::storage::cleanup::retention)) | the log's start is raised | their files are gone | gone, the oldest first | readers: `OFFSET_OUT_OF_RANGE` below the start |
+//! | ended segments are removed (`local::removal`) | the log's start is raised | their files are gone | gone, the oldest first | readers: `OFFSET_OUT_OF_RANGE` below the start |
 //! | the active segment has expired too: the log is reopened and the segment ends | the next segment, after the last written batch | the part is truncated, an empty segment is there | the ended segment, synced before it is removed | nothing |
 //! | space is free: the log is reopened | the state from the files | the part is truncated | likewise, before the next write | producers: nothing, they are served again |
 //!
 //! A crash at any step leaves a log that begins where it did or later, and ends with the last batch that was written
 //! whole.
 //!
-//! A log also waits here after a failed [truncation](crate::storage::cleanup::truncation), and while its checkpoints
+//! A log also waits here after a failed [truncation](Exclusive::truncate), and while its checkpoints
 //! cannot be lowered.
 
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::rc::Rc;
 
-use corelane_core::base::{FilePosition, Monotonic, TopicId};
-use corelane_core::limits::{RESUME_FREE_BYTES, RESUME_INTERVAL_MS};
+use corelane_core::base::{Monotonic, TopicId};
+use corelane_core::limits::RESUME_INTERVAL_MS;
 use corelane_core::partition::Segment;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::record::AppendError;
 
 use crate::error_hints::{WithRemedy, lacks_space};
-use crate::storage::log::{PartitionLog, State};
+use crate::storage::log::PartitionLog;
+use crate::storage::log::locks::{Appender, Exclusive};
+use crate::storage::state::State;
 use crate::sys::Sys;
 use crate::task_sync::LocalBoxFuture;
 
@@ -48,8 +50,6 @@ pub(in crate::storage) struct WriteFailure {
     tried_at: Cell<Monotonic>,
     /// That attempt failed.
     is_lasting: Cell<bool>,
-    /// It failed because the disk is full.
-    lacks_space: Cell<bool>,
     confirm_settings: Option<ConfirmSettings>,
 }
 
@@ -61,7 +61,6 @@ impl WriteFailure {
             message: RefCell::default(),
             tried_at: Cell::new(now),
             is_lasting: Cell::new(false),
-            lacks_space: Cell::new(false),
             confirm_settings,
         }
     }
@@ -75,17 +74,13 @@ impl WriteFailure {
     }
 
     /// Notes that the partition's state matches the files again.
-    pub(in crate::storage) fn note_reopened(&self) {
+    pub(in crate::storage::log) fn note_reopened(&self) {
         self.needs_reopen.set(false);
     }
 
     /// Whether the log could not be opened again at once, as on a full disk.
-    pub(in crate::storage) fn is_lasting(&self) -> bool {
+    pub(in crate::storage::log) fn is_lasting(&self) -> bool {
         self.is_lasting.get()
-    }
-
-    pub(in crate::storage) fn lacks_space(&self) -> bool {
-        self.lacks_space.get()
     }
 
     fn is_retry_due(&self, now: Monotonic) -> bool {
@@ -94,85 +89,106 @@ impl WriteFailure {
 }
 
 impl<S: Sys> PartitionLog<S> {
-    /// Refuses all appends that were not written, and tries to open the log again.
-    ///
-    /// The caller is the task that takes from the append queue, so nothing is appended meanwhile.
-    pub(in crate::storage) async fn write_failed(self: &Rc<Self>, what: &str, error: &io::Error) {
-        let error = WithRemedy(error);
-        tracing::error!(partition = %self.name, %error, "{what} failed");
-        self.change_state(State::Serving, State::Paused);
-        self.write_failure.needs_reopen.set(true);
-        self.machine.borrow_mut().write_failed();
-        self.interrupt_readers();
-        self.tail.forget();
-        self.schedule_housekeeping();
-        self.queue.wake_roll_requesters();
-        // Nothing else may write to the file while it is recovered.
-        self.writer.direct_io.close().await;
-        let answer =
-            AppendError::new(ErrorCode::KAFKA_STORAGE_ERROR, format!("{what} of {} failed: {error}", self.name));
-        self.refuse_unwritten(&answer);
-        // The queued batches would fail on the same device.
-        for queued in self.queue.take_all() {
-            queued.refuse(answer.clone());
-        }
-        *self.write_failure.message.borrow_mut() = answer.message;
-        if let Err(error) = self.try_reopen().await {
-            let (partition, every_ms) = (&self.name, RESUME_INTERVAL_MS);
-            tracing::warn!(%partition, %error, every_ms, "takes no records until the log can be opened again");
-        }
-        self.high_watermark_moved();
-    }
-
     /// Lowers the checkpoints of a log that is not served yet. If that fails, the log takes no records until it
     /// succeeds.
     pub(crate) async fn lower_checkpoints_or_pause(self: &Rc<Self>) {
-        if let Err(error) = self.lower_checkpoints().await {
-            self.queue.start();
-            self.write_failed("checkpoint write", &error).await;
-            Rc::clone(self).drain().await;
+        let mut appender = self.appender(self.local.next_writer().await);
+        if let Err(error) = appender.lower_checkpoints().await {
+            appender = appender.write_failed("checkpoint write", &error).await;
         }
+        appender.drain().await;
     }
 
     /// Tries again to open the log, if it is time.
-    pub(in crate::storage) fn reopen_if_due(self: &Rc<Self>) {
-        if !self.write_failure.is_retry_due(self.sys.now()) || !self.queue.start_if_idle() {
+    pub(in crate::storage::log) fn reopen_if_due(self: &Rc<Self>) {
+        if !self.write_failure.is_retry_due(self.sys.now()) {
             return;
         }
-        let this = Rc::clone(self);
+        let Some(appender) = self.local.idle_writer().map(|writer| self.appender(writer)) else { return };
         self.sys.spawn("resume", async move {
+            let exclusive = appender.into_exclusive().await;
             // The error was logged when the write failed, and a disk may be full for days.
-            let _still_failing = this.try_reopen().await;
-            // This task holds the queue, so it handles what was queued meanwhile.
-            this.drain().await;
+            let _still_failing = exclusive.try_reopen().await;
+            exclusive.into_appender().drain().await;
         });
     }
 
+    /// Whether no newer settings are on their way to this log, and it is still paused.
+    async fn confirms_settings(&self) -> bool {
+        let Some(confirm) = &self.write_failure.confirm_settings else { return true };
+        confirm(self.key.topic).await && self.state.get() == State::Paused
+    }
+
+    /// Changes the state if it is still `from`.
+    fn change_state(&self, from: State, to: State) {
+        if self.state.get() == from {
+            self.state.set(to);
+        }
+    }
+
+    /// Whether the state counts records that a failed write has not stored.
+    pub(in crate::storage) fn needs_reopen(&self) -> bool {
+        self.write_failure.needs_reopen()
+    }
+}
+
+impl<S: Sys> Appender<S> {
+    /// Refuses all appends that were not written, and tries to open the log again.
+    #[inline(never)]
+    pub(in crate::storage) fn write_failed<'a>(self, what: &'a str, error: &'a io::Error) -> LocalBoxFuture<'a, Self> {
+        Box::pin(async move {
+            let error = WithRemedy(error);
+            tracing::error!(partition = %self.name, %error, "{what} failed");
+            self.change_state(State::Serving, State::Paused);
+            self.write_failure.needs_reopen.set(true);
+            self.writer.discard_failed_write();
+            self.interrupt_readers();
+            self.schedule_housekeeping();
+            self.queue.wake_roll_requesters();
+            // Nothing else may write to the file while it is recovered.
+            self.writer.stop_direct_io().await;
+            let answer =
+                AppendError::new(ErrorCode::KAFKA_STORAGE_ERROR, format!("{what} of {} failed: {error}", self.name));
+            self.refuse_unwritten(&answer);
+            // The queued batches would fail on the same device.
+            for queued in self.queue.take_all() {
+                queued.refuse(answer.clone());
+            }
+            *self.write_failure.message.borrow_mut() = answer.message;
+            // The cleaner must not replace files while they are recovered.
+            let exclusive = self.into_exclusive().await;
+            if let Err(error) = exclusive.try_reopen().await {
+                tracing::warn!(partition = %exclusive.name, %error, every_ms = RESUME_INTERVAL_MS, "takes no records until the log can be opened again");
+            }
+            let appender = exclusive.into_appender();
+            appender.high_watermark_moved();
+            appender
+        })
+    }
+}
+
+impl<S: Sys> Exclusive<S> {
     /// Reopens the log if the disk has free space.
     #[inline(never)]
-    fn try_reopen(self: &Rc<Self>) -> LocalBoxFuture<'_, io::Result<()>> {
+    fn try_reopen(&self) -> LocalBoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
-            let reopened = {
-                // The cleaner must not replace files while they are recovered.
-                let _guard = self.maintenance.lock().await;
-                if self.state.get() == State::Paused
-                    && let Err(error) = self.apply_retention_while_paused().await
-                {
-                    tracing::debug!(partition = %self.name, %error, "old segments could not be deleted; tried again");
-                }
-                self.stall.is_probing.set(true);
-                let probed = self.check_free_space().await;
-                self.stall.is_probing.set(false);
-                async {
-                    probed?;
-                    self.reopen().await?;
-                    self.lower_checkpoints().await
-                }
-                .await
+            if self.state.get() == State::Paused
+                && let Err(error) = self.apply_retention_while_paused().await
+            {
+                tracing::debug!(partition = %self.name, %error, "old segments could not be deleted; tried again");
+            }
+            self.stall.is_probing.set(true);
+            let probed = self.writer().check_free_space().await;
+            self.stall.is_probing.set(false);
+            let reopened = async {
+                probed?;
+                self.reopen().await?;
+                self.lower_checkpoints().await
             };
+            let reopened = reopened.await;
             self.write_failure.tried_at.set(self.sys.now());
             self.write_failure.is_lasting.set(reopened.is_err());
-            self.write_failure.lacks_space.set(reopened.as_ref().is_err_and(lacks_space));
+            self.local.was_disk_full.set(reopened.as_ref().is_err_and(lacks_space));
             reopened?;
             tracing::warn!(partition = %self.name, "log opened again after a failed write");
             // The state is no longer `Paused` if a sync has failed meanwhile, or the log is being closed.
@@ -181,16 +197,15 @@ impl<S: Sys> PartitionLog<S> {
         })
     }
 
-    /// Removes expired segments. The caller holds the maintenance mutex and the append queue, so the active segment can
-    /// end here too.
-    async fn apply_retention_while_paused(self: &Rc<Self>) -> io::Result<()> {
-        if self.expired().await?.is_none() || !self.confirms_settings().await {
+    /// Removes expired segments. The active segment can end here too.
+    async fn apply_retention_while_paused(&self) -> io::Result<()> {
+        if self.maintenance.expired(&self.retention_clock).await?.is_none() || !self.confirms_settings().await {
             return Ok(());
         }
         // The settings may have changed during the wait.
-        let Some(expired) = self.expired().await? else { return Ok(()) };
-        self.writer.sync_ended_segments();
-        self.remove_segments_below(expired.log_start).await?;
+        let Some(expired) = self.maintenance.expired(&self.retention_clock).await? else { return Ok(()) };
+        self.local.sync_ended_segments();
+        self.maintenance.remove_segments_below(expired.log_start).await?;
         if !expired.includes_active {
             return Ok(());
         }
@@ -202,34 +217,8 @@ impl<S: Sys> PartitionLog<S> {
                 self.write_failure.needs_reopen.set(true);
                 return Err(error);
             }
-            self.writer.wait_until_durable(base).await;
+            self.local.wait_until_durable(base).await;
         }
-        self.remove_segments_below(expired.log_start).await
-    }
-
-    /// Whether no newer settings are on their way to this log, and it is still paused.
-    async fn confirms_settings(&self) -> bool {
-        let Some(confirm) = &self.write_failure.confirm_settings else { return true };
-        confirm(self.key.topic).await && self.state.get() == State::Paused
-    }
-
-    /// Truncates the remains of the failed write, and checks that the disk has free space.
-    async fn check_free_space(&self) -> io::Result<()> {
-        let log = self.files.active_log();
-        let end = self.writer.truncate_to_written().await?;
-        // On ext4 a failed trial takes all free blocks, also those that the reserve file has just released.
-        if self.disk_is_full().await {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
-        let reserved = self.sys.reserve(&log, FilePosition(end), RESUME_FREE_BYTES).await;
-        // The space is released at once, so that no zeros stay behind the log.
-        self.sys.truncate(&log, end).await.and(reserved)
-    }
-
-    /// Changes the state if it is still `from`.
-    fn change_state(&self, from: State, to: State) {
-        if self.state.get() == from {
-            self.state.set(to);
-        }
+        self.maintenance.remove_segments_below(expired.log_start).await
     }
 }

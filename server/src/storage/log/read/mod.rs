@@ -1,27 +1,29 @@
 //! Reads a log: finds records by offset or by time, and the ends of leader epochs.
 //!
-//! A lookup goes from an index to a scan over the headers of a few batches ([`search`]). Data in the page cache is
-//! read at once, other data off the shard. Records below the local start come from the [remote tier](super::remote).
+//! Records below the local start come from the log's [`RemoteReader`], and all others from its [`LocalLog`].
 
 pub(super) mod offsets;
+pub(super) mod remote;
 pub(super) mod segment_times;
 pub(super) mod watches;
 
 use std::io;
 use std::rc::Rc;
 
-use corelane_core::base::{FilePosition, LeaderEpoch, NodeId, Offset};
+use bytes::Bytes;
+use corelane_core::base::{LeaderEpoch, NodeId, Offset};
 use corelane_core::fetch_session::Wanted;
 use corelane_core::limits::PLANNED_ABORTED_MAX;
 use corelane_core::log::aborted::AbortedTransaction;
 use corelane_core::partition::Leadership;
 use corelane_core::protocol::ErrorCode;
-use corelane_core::replication::FollowerFetch;
-use corelane_core::replication::PartitionKey;
+use corelane_core::replication::{FollowerFetch, PartitionKey};
 
-use super::{PartitionLog, State};
-use crate::storage::local::{Cached, StableEnd};
-use crate::storage::remote::{Lookup, RemoteQuery, RemoteRecords};
+use self::remote::find_remote;
+use super::PartitionLog;
+use crate::storage::local::{Range, StableEnd, StoredBatches};
+use crate::storage::remote::RemoteRecords;
+use crate::storage::state::State;
 use crate::sys::Sys;
 
 /// A read of one partition.
@@ -38,22 +40,6 @@ pub struct ReadItem {
     pub follower: Option<FollowerFetch>,
     /// The reader gets no records now, because it has no room or the replication throttle is exceeded.
     pub is_held_back: bool,
-}
-
-/// Where to read records: whole batches of one segment.
-pub struct Range<File> {
-    /// The segment's file.
-    pub file: File,
-    /// Start of the batch that has the requested offset.
-    pub position: FilePosition,
-    /// Visible bytes of the segment from there on.
-    pub bytes: u64,
-    /// Bytes of the whole batches that fit the reader's limit for this partition, at least one batch.
-    pub whole_bytes: u64,
-    /// Bytes of the first batch.
-    pub first_bytes: u64,
-    /// For the whole batches.
-    pub(crate) cached: Cached,
 }
 
 /// The result of a read.
@@ -213,8 +199,8 @@ pub(crate) async fn plan<S: Sys>(log: LogOrError<S>, mut item: ReadItem, is_firs
         && item.follower.is_none()
         && log.is_in_ended_segment(item.wanted.offset)
     {
-        permit = Some(log.files.open_files.permit_search().await);
-        item.is_held_back = !is_first && !log.files.open_files.has_room_for_responses();
+        permit = Some(log.local.files.open_files.permit_search().await);
+        item.is_held_back = !is_first && !log.local.files.open_files.has_room_for_responses();
     }
     let result = find(log.clone(), &item).await;
     drop(permit);
@@ -227,6 +213,17 @@ pub(crate) async fn plan<S: Sys>(log: LogOrError<S>, mut item: ReadItem, is_firs
 }
 
 impl<S: Sys> PartitionLog<S> {
+    /// Reads the first `len` bytes of batches that were found in this log.
+    pub(crate) async fn read(&self, batches: &StoredBatches<S::File>, len: usize) -> io::Result<Bytes> {
+        self.local.read_batches(batches, len).await
+    }
+
+    /// The first offset that a consumer may not see.
+    pub(crate) fn visible_end(&self, committed_only: bool) -> Offset {
+        let machine = self.machine.borrow();
+        if committed_only { machine.last_stable_offset() } else { machine.high_watermark() }
+    }
+
     pub(crate) fn is_in_ended_segment(&self, offset: Offset) -> bool {
         offset < self.machine.borrow().active().base
     }
@@ -249,7 +246,7 @@ pub(crate) async fn find_listing<S: Sys>(
         Ok(log) => log,
         Err(error) => return ReadResult { leader, ..ReadResult::failed(error) },
     };
-    let _read_guard = log.segment_lock.read().await;
+    let reader = log.local.reader().await;
     let Wanted { offset, current_epoch, last_fetched_epoch, .. } = item.wanted;
     if let Err(error) = check_epoch(&log, current_epoch) {
         return ReadResult { leader, ..ReadResult::failed(error) };
@@ -276,7 +273,7 @@ pub(crate) async fn find_listing<S: Sys>(
             let error = ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE;
             return ReadResult { error, last_stable_offset: Offset(-1), ..result };
         }
-        match Box::pin(find_remote(&log, item, aborted_max, &mut result)).await {
+        match Box::pin(find_remote(&log, &reader, item, aborted_max, &mut result)).await {
             Ok(None) => return result,
             Ok(Some(local)) => wanted.offset = local,
             Err(error) => return unsearchable(&log, &error),
@@ -294,7 +291,7 @@ pub(crate) async fn find_listing<S: Sys>(
             let is_all = end == result.high_watermark && !awaits_replicas && !result.is_remote;
             let aborted_max = item.committed_only.then_some(aborted_max);
             let stable = StableEnd { offset: end, is_high_watermark: is_all, aborted_max };
-            match log
+            match reader
                 .find_range(extent, &wanted, (item.committed_only || item.follower.is_none()).then_some(stable))
                 .await
             {
@@ -313,38 +310,6 @@ pub(crate) async fn find_listing<S: Sys>(
 fn unsearchable<S: Sys>(log: &PartitionLog<S>, error: &io::Error) -> ReadResult<S::File> {
     tracing::error!(partition = %log.name, %error, "log could not be searched");
     ReadResult::failed(ErrorCode::KAFKA_STORAGE_ERROR)
-}
-
-/// Completes the result for a consumer at a remote offset. Returns the local offset at which the search goes on, if
-/// compaction has left no remote record for it.
-async fn find_remote<S: Sys>(
-    log: &Rc<PartitionLog<S>>,
-    item: &ReadItem,
-    aborted_max: usize,
-    result: &mut ReadResult<S::File>,
-) -> io::Result<Option<Offset>> {
-    let mut query = RemoteQuery {
-        offset: item.wanted.offset,
-        end: if item.committed_only { result.last_stable_offset } else { result.high_watermark },
-        bytes_max: u64::try_from(item.wanted.bytes_max).unwrap_or(0),
-        aborted_max: item.committed_only.then_some(aborted_max),
-    };
-    result.is_remote = true;
-    if item.is_held_back {
-        return Ok(None);
-    }
-    match log.find_remote(&mut query).await? {
-        Lookup::Found(records, aborted) => {
-            result.remote = Some(Box::new(records));
-            result.aborted = aborted;
-            result.goes_on = true;
-        }
-        Lookup::Local => return Ok(Some(query.offset)),
-        Lookup::Hidden | Lookup::Pending => {}
-        // Java, librdkafka and franz-go all repeat the fetch at the same offset.
-        Lookup::Failed(_) => *result = ReadResult::failed(ErrorCode::KAFKA_STORAGE_ERROR),
-    }
-    Ok(None)
 }
 
 /// Looks up the end of a leader epoch.

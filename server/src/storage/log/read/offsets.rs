@@ -121,7 +121,7 @@ async fn list<S: Sys>(log: &Rc<PartitionLog<S>>, item: ListItem) -> Result<ListR
             if log.machine.borrow().settings().tiering.is_none() {
                 return Ok(ListResult::empty(ErrorCode::NONE));
             }
-            let uncopied = log.first_uncopied(item.deadline).await?;
+            let uncopied = log.remote_reader().first_uncopied(item.deadline).await?;
             check(log, item)?;
             match item.target {
                 ListTarget::EarliestUncopied => uncopied,
@@ -133,7 +133,7 @@ async fn list<S: Sys>(log: &Rc<PartitionLog<S>>, item: ListItem) -> Result<ListR
         ListTarget::ReplicaLocalStart => log.machine.borrow().local_start(),
         ListTarget::ReplicaEnd => log.machine.borrow().written(),
         ListTarget::Earliest | ListTarget::EarliestLocal | ListTarget::Latest | ListTarget::Cleaned => {
-            let _read_guard = log.segment_lock.read().await;
+            let _reader = log.local.reader().await;
             check(log, item)?;
             let machine = log.machine.borrow();
             match item.target {
@@ -149,8 +149,8 @@ async fn list<S: Sys>(log: &Rc<PartitionLog<S>>, item: ListItem) -> Result<ListR
                         ..ListResult::empty(ErrorCode::NONE)
                     });
                 }
-                ListTarget::Cleaned if log.cleaning.is_damaged() => return Err(ErrorCode::CORRUPT_MESSAGE),
-                ListTarget::Cleaned => log.cleaning.cleaned_to().unwrap_or(Offset(0)).max(machine.log_start()),
+                ListTarget::Cleaned if log.jobs.cleaning.is_damaged() => return Err(ErrorCode::CORRUPT_MESSAGE),
+                ListTarget::Cleaned => log.jobs.cleaning.cleaned_to().unwrap_or(Offset(0)).max(machine.log_start()),
                 ListTarget::EarliestLocal => machine.local_start(),
                 _ => machine.log_start(),
             }
@@ -170,20 +170,20 @@ async fn search<S: Sys>(log: &Rc<PartitionLog<S>>, item: ListItem) -> Result<Opt
         if let ListTarget::AtOrAfter(time) = item.target
             && is_remote_left(from)
         {
-            match log.find_remote_time(time, from, item.deadline).await? {
+            match log.remote_reader().find_time(time, from, item.deadline).await? {
                 Searched::Found(record) => return check(log, item).map(|()| Some(record)),
                 Searched::NotBefore(offset) => from = offset,
             }
         }
-        let _permit = log.files.open_files.permit_search().await;
-        let _read_guard = log.segment_lock.read().await;
+        let _permit = log.local.files.open_files.permit_search().await;
+        let reader = log.local.reader().await;
         check(log, item)?;
         let end = log.visible_end(item.committed_only);
         let record = match item.target {
             // Local segments have gone during the wait.
             ListTarget::AtOrAfter(_) if is_remote_left(from) => continue,
-            ListTarget::AtOrAfter(time) => log.find_time(time, end).await,
-            _ => log.find_max_timestamp(end).await,
+            ListTarget::AtOrAfter(time) => reader.find_time(time, end).await,
+            _ => reader.find_max_timestamp(end).await,
         };
         return record.map_err(|error| {
             tracing::error!(partition = %log.name, %error, "log could not be searched");

@@ -3,12 +3,12 @@
 use std::io;
 
 use corelane_core::base::{Offset, Timestamp};
-use corelane_core::log::names::SegmentFileKind;
 use corelane_core::log::segment_offsets::{SegmentTime, SegmentTimes};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::replication::PartitionKey;
 
 use super::{LogOrError, readable};
+use crate::storage::local::Reader;
 use crate::storage::log::PartitionLog;
 use crate::sys::Sys;
 
@@ -25,8 +25,8 @@ pub struct SegmentsItem {
 /// Finds the first offsets of segments, the largest first, and the end of the log.
 pub(crate) async fn segment_offsets<S: Sys>(log: LogOrError<S>, item: SegmentsItem) -> Result<Vec<Offset>, ErrorCode> {
     let log = readable(log)?;
-    let _read_guard = log.segment_lock.read().await;
-    let times = log.segment_times().await.map_err(|error| {
+    let reader = log.local.reader().await;
+    let times = log.segment_times(&reader).await.map_err(|error| {
         tracing::error!(partition = %log.name, %error, "segments could not be looked at");
         ErrorCode::KAFKA_STORAGE_ERROR
     })?;
@@ -34,7 +34,7 @@ pub(crate) async fn segment_offsets<S: Sys>(log: LogOrError<S>, item: SegmentsIt
 }
 
 impl<S: Sys> PartitionLog<S> {
-    async fn segment_times(&self) -> io::Result<SegmentTimes> {
+    async fn segment_times(&self, reader: &Reader<S>) -> io::Result<SegmentTimes> {
         let bases: Vec<Offset> = self.machine.borrow().segments().iter().map(|segment| segment.base).collect();
         let mut segments = Vec::with_capacity(bases.len() + 1);
         let log_start = self.machine.borrow().log_start();
@@ -43,8 +43,7 @@ impl<S: Sys> PartitionLog<S> {
             segments.push((log_start, Timestamp(0)));
         }
         for base in bases {
-            let file = self.files.segment_file(base, SegmentFileKind::Log).await?;
-            segments.push((base, self.sys.modified(&file)?));
+            segments.push((base, reader.modified(base).await?));
         }
         let machine = self.machine.borrow();
         Ok(SegmentTimes {

@@ -10,7 +10,8 @@ use corelane_core::base::Offset;
 use corelane_core::limits::WOKEN_READERS_MAX;
 use corelane_core::partition::Leadership;
 
-use crate::storage::log::{PartitionLog, State};
+use crate::storage::log::PartitionLog;
+use crate::storage::state::State;
 use crate::sys::Sys;
 
 /// A reader of one partition.
@@ -155,7 +156,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Fires only the watches that may wait for a download. The readers at the log's end notice nothing.
-    pub(in crate::storage) fn fire_remote_watches(&self) {
+    pub(super) fn fire_remote_watches(&self) {
         self.watches.fire(&self.sys, Interest::Remote);
     }
 
@@ -166,7 +167,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Whether the watches know of every change.
-    pub(in crate::storage) fn are_readers_notified(&self) -> bool {
+    pub(in crate::storage::log) fn are_readers_notified(&self) -> bool {
         self.watches.known.get().is_none_or(|known| known == self.view(Interest::LogEnd))
     }
 }

@@ -99,7 +99,7 @@ impl MarkersInProgress {
     }
 
     /// Forgets the marker of a producer of which a batch is queued. `producer` is called only if necessary.
-    pub(in crate::storage) fn supersede(&self, producer: impl FnOnce() -> Option<ProducerId>) {
+    pub(in crate::storage::log) fn supersede(&self, producer: impl FnOnce() -> Option<ProducerId>) {
         let mut all = self.by_producer.borrow_mut();
         if !all.is_empty()
             && let Some(producer) = producer()

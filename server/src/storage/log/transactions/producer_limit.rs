@@ -22,8 +22,9 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::record::AppendError;
 use corelane_core::remote::METADATA_TOPIC;
 
+use crate::storage::log::PartitionLog;
 use crate::storage::log::append::Incoming;
-use crate::storage::log::{PartitionLog, State};
+use crate::storage::state::State;
 use crate::sys::Sys;
 
 /// The producers of all logs of a broker.
@@ -93,7 +94,11 @@ impl Drop for CountedProducers {
 
 impl<S: Sys> PartitionLog<S> {
     /// The answer to the batch of a producer that finds no room; `None` if the batch is handled as usual.
-    pub(in crate::storage) fn producer_refusal(&self, machine: &Partition, batch: &Incoming) -> Option<AppendError> {
+    pub(in crate::storage::log) fn producer_refusal(
+        &self,
+        machine: &Partition,
+        batch: &Incoming,
+    ) -> Option<AppendError> {
         let Incoming::Valid(batch) = batch else { return None };
         let total = &self.counted_producers.total;
         let limit = total.limit(machine.settings().broker_producers_max);
@@ -120,18 +125,17 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Runs a round, which forgets producers that have been silent for long.
     pub(crate) async fn expire_producers(&self) {
-        let mut round = {
-            let mut machine = self.machine.borrow_mut();
+        let mut round = self.machine.change(|machine| {
             let total = &self.counted_producers.total;
             let limit = total.limit(machine.settings().broker_producers_max);
             // Silent producers leave half of the room free, for the new ones that come before the next round.
             let kept = if total.producers() > limit / 2 { total.reserve(limit) } else { usize::MAX };
             machine.begin_producer_round(kept, self.sys.recent_wall())
-        };
+        });
         while let Some(rest) = round
             && self.state.get() == State::Serving
         {
-            round = self.machine.borrow_mut().continue_producer_round(rest);
+            round = self.machine.change(|machine| machine.continue_producer_round(rest));
             self.counted_producers.update(&self.machine.borrow());
             self.sys.pace().await;
         }

@@ -14,7 +14,7 @@
 //! ([`PartitionLog::verify_transaction`]). The batch that it leads to does not wait here.
 //!
 //! Each waiting batch belongs to a request in progress, which bounds them as it bounds the queue. They are in the row
-//! *queued* of the table in [`append`](crate::storage::append): not acknowledged, visible to nobody, gone after a
+//! *queued* of the table in [`append`](crate::storage::log::append): not acknowledged, visible to nobody, gone after a
 //! crash.
 
 use std::cell::{Cell, RefCell};
@@ -28,14 +28,14 @@ use corelane_core::base::{ProducerEpoch, ProducerId};
 use corelane_core::log::producers::VerificationGuard;
 use corelane_core::partition::Leadership;
 use corelane_core::protocol::ErrorCode;
-use corelane_core::record::AppendError;
-use corelane_core::record::BatchHeader;
+use corelane_core::record::{AppendError, BatchHeader};
 use corelane_core::replication::PartitionKey;
 
+use crate::storage::log::PartitionLog;
 use crate::storage::log::append::queue::QueuedBatch;
 use crate::storage::log::append::results::ResultSlot;
 use crate::storage::log::append::{Acks, Incoming};
-use crate::storage::log::{PartitionLog, State};
+use crate::storage::state::State;
 use crate::sys::Sys;
 
 /// Asks the coordinator of a transactional id whether a partition takes part in its transaction.
@@ -71,7 +71,7 @@ impl PendingVerifications {
     }
 
     /// Notes that the partition's state was rebuilt from its files, which have no guards.
-    pub(in crate::storage) fn note_guards_lost(&self) {
+    pub(in crate::storage::log) fn note_guards_lost(&self) {
         self.last_lost_guard.set(self.last_guard.get());
     }
 
@@ -139,6 +139,16 @@ impl<S: Sys> PartitionLog<S> {
         })
     }
 
+    /// Lets a transaction continue here without asking its coordinator.
+    pub(crate) fn trust_transaction(&self, producer: ProducerId, epoch: ProducerEpoch) {
+        self.machine.change(|machine| machine.verify(producer, epoch));
+    }
+
+    /// Ends the verification of a transaction, as its marker would.
+    pub(crate) fn end_verification(&self, producer: ProducerId, epoch: ProducerEpoch) {
+        self.machine.change(|machine| machine.end_verification(producer, epoch));
+    }
+
     fn needs_verification(&self, queued: &QueuedBatch, verification: &TransactionVerification) -> bool {
         let TransactionVerification { producer, epoch, adds, .. } = *verification;
         let machine = self.machine.borrow();
@@ -151,13 +161,17 @@ impl<S: Sys> PartitionLog<S> {
         let TransactionVerification { producer, epoch, adds, .. } = *verification;
         let fresh = VerificationGuard(self.verification.last_guard.get() + 1);
         self.verification.last_guard.set(fresh.0);
-        Guarded { producer, epoch, guard: self.machine.borrow_mut().guard_verification(producer, epoch, adds, fresh) }
+        Guarded {
+            producer,
+            epoch,
+            guard: self.machine.change(|machine| machine.guard_verification(producer, epoch, adds, fresh)),
+        }
     }
 
     fn hold_back(self: &Rc<Self>, verification: TransactionVerification, queued: QueuedBatch) {
         let guarded = self.take_guard(&verification);
         if let Some(header) = queued.header() {
-            self.machine.borrow_mut().await_verification(&header, verification.adds);
+            self.machine.change(|machine| machine.await_verification(&header, verification.adds));
         }
         if self.verification.add(guarded, queued) {
             self.sys.spawn("claim", Rc::clone(self).verify_waiting(verification, guarded));
@@ -187,9 +201,9 @@ impl<S: Sys> PartitionLog<S> {
             let message = format!("{} was opened again while the transaction was being verified", self.name);
             return Err(AppendError::new(ErrorCode::KAFKA_STORAGE_ERROR, message));
         }
-        let mut machine = self.machine.borrow_mut();
-        machine.producers().check_guard(producer, epoch, guard).map_err(|code| self.not_in_transaction(code))?;
-        machine.verify(producer, epoch);
+        let checked = self.machine.borrow().producers().check_guard(producer, epoch, guard);
+        checked.map_err(|code| self.not_in_transaction(code))?;
+        self.trust_transaction(producer, epoch);
         Ok(())
     }
 

@@ -1,73 +1,29 @@
-//! Compacts a log, as [`corelane_core::log::compaction`] decides. A first pass over the segments builds a map of keys.
-//! A second one copies groups of segments without the superseded records. Each copy then replaces its group.
-//!
-//! | step | on disk | after a crash | readers |
-//! | --- | --- | --- | --- |
-//! | the recovery point is written to its checkpoint ([`housekeeping`](crate::services::housekeeping)) | as before | no start looks for gaps below it | as before |
-//! | the copy is written and synced | `.cleaned` beside the segments | useless, removed | as before |
-//! | it is complete | `.swap`, the directory synced | replaces whatever is left of its group | as before |
-//! | the other segments of the group are renamed | `.deleted`, the directory synced | the same | they wait |
-//! | the copy gets the name of the first segment | in the log | in the log | find the copy; those in progress hold the open file |
-//!
-//! Index lookups wait from the fourth step to the fifth. Appends never wait: they go to the active segment, which is
-//! not cleaned. Chunks that the page cache lacks are read off the shard, and a helper thread processes them. The memory
-//! used is the map of keys, one chunk of the log, and the records that are left of it.
+//! One cleaning of a log: builds the map of keys, and copies the segments without the superseded records.
 
-use std::cell::{Cell, RefCell};
 use std::io;
-use std::rc::Rc;
+use std::ops::Deref;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use corelane_core::base::{FilePosition, Monotonic, Offset, Timestamp};
-use corelane_core::limits::{CLEANER_DAMAGE_RETRY_MS, CLEANER_PIECE_BYTES};
+use corelane_core::limits::CLEANER_PIECE_BYTES;
 use corelane_core::log::aborted::to_bytes;
-use corelane_core::log::compaction::{
-    Cleanable, CleaningError, CompactedLog, CopiedBatch, Copying, KeyMap, KeyWalk, PendingExpiry, Step, group,
-};
+use corelane_core::log::compaction::{Cleanable, CleaningError, CopiedBatch, Copying, KeyMap, KeyWalk, Step, group};
 use corelane_core::log::index::{IndexBuilder, IndexOptions, UnwrittenEntries};
 use corelane_core::log::names::{FileStage, SegmentFileKind};
 use corelane_core::partition::Segment;
-use corelane_core::record::header::HEADER_BYTES;
-use corelane_core::record::{BatchError, BatchHeader};
+use corelane_core::record::BatchError;
 
-use super::cleaning_permits::CleaningPermits;
+use super::{CleaningLimits, key_bytes_for};
 use crate::storage::disk::staged_path_of;
-use crate::storage::local::CleanedSegment;
-use crate::storage::log::{PartitionLog, State};
+use crate::storage::jobs::cleaning_permits::CleaningPermits;
+use crate::storage::local::{CleanedSegment, Maintenance, ReadHandle};
+use crate::storage::log::PartitionLog;
+use crate::storage::state::State;
 use crate::sys::{Class, OpenMode, Sys};
-use crate::task_sync::LocalBoxFuture;
 
 /// Longest that a throttled pass sleeps before it checks whether it may go on.
 const THROTTLE_STEP_MS: u64 = 100;
-/// The backoff after a failed pass, so that other logs get cleaned.
-const RETRY_MS: u64 = 60_000;
-
-/// Limits of one pass.
-pub(crate) struct CleaningLimits {
-    /// Memory for the map of keys.
-    pub(crate) key_bytes: usize,
-    /// Share of that memory that is used.
-    pub(crate) key_load: f64,
-    /// Rate of reading and writing together, for all cleanings that have a permit.
-    pub(crate) bytes_per_second: f64,
-    pub(crate) permits: Arc<CleaningPermits>,
-    /// The offset up to which all other replicas are known to have compacted.
-    pub(crate) cleaned_by_others: Offset,
-}
-
-/// The size of a key map with which one pass suffices.
-pub(crate) fn key_bytes_for(cleanable: Cleanable, load: f64) -> usize {
-    KeyMap::bytes_for((cleanable.end - cleanable.from).unsigned_abs(), load)
-}
-
-/// A log that can be cleaned.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct DirtyLog {
-    pub(crate) cleanable: Cleanable,
-    /// A record has waited longer than `max.compaction.lag.ms`.
-    pub(crate) is_overdue: bool,
-}
 
 /// The reason why a pass ended early.
 pub(in crate::storage) enum PassError {
@@ -84,63 +40,6 @@ impl From<io::Error> for PassError {
     }
 }
 
-/// How far a log was cleaned, and when it may be cleaned again.
-pub(in crate::storage) struct CleaningState {
-    /// Everything below was compacted.
-    cleaned_to: Cell<Option<Offset>>,
-    /// The next pass stays below. A truncation lowers it, because that lowers the checkpoint too.
-    planned_end: Cell<Offset>,
-    pending_expiry: RefCell<PendingExpiry>,
-    /// No pass begins before.
-    retry_at: Cell<Monotonic>,
-    /// A pass found the log damaged, and none has succeeded since.
-    is_damaged: Cell<bool>,
-    /// A pass holds the maintenance mutex, or waits for it.
-    is_running: Cell<bool>,
-}
-
-impl CleaningState {
-    pub(in crate::storage) fn new(cleaned_to: Option<Offset>, now: Monotonic) -> Self {
-        Self {
-            cleaned_to: Cell::new(cleaned_to),
-            planned_end: Cell::new(Offset(0)),
-            pending_expiry: RefCell::default(),
-            retry_at: Cell::new(now),
-            is_damaged: Cell::new(false),
-            is_running: Cell::new(false),
-        }
-    }
-
-    pub(in crate::storage) fn cleaned_to(&self) -> Option<Offset> {
-        self.cleaned_to.get()
-    }
-
-    /// Counts the whole log as not cleaned.
-    pub(in crate::storage) fn restart(&self) {
-        self.cleaned_to.set(None);
-        self.pending_expiry.take();
-    }
-
-    /// Counts the records from `offset` on as not cleaned, because other records get these offsets after a truncation.
-    pub(in crate::storage) fn lower_to(&self, offset: Offset) {
-        self.cleaned_to.set(self.cleaned_to.get().map(|cleaned_to| cleaned_to.min(offset)));
-        self.planned_end.update(|end| end.min(offset));
-        self.pending_expiry.take();
-    }
-
-    pub(in crate::storage) fn is_running(&self) -> bool {
-        self.is_running.get()
-    }
-
-    pub(in crate::storage) fn is_damaged(&self) -> bool {
-        self.is_damaged.get()
-    }
-
-    fn may_begin(&self, now: Monotonic) -> bool {
-        now >= self.retry_at.get()
-    }
-}
-
 /// Keeps the disk rate of a pass within its limit.
 struct Throttle {
     begun: Monotonic,
@@ -151,19 +50,19 @@ struct Throttle {
 
 impl Throttle {
     /// Counts bytes that were read or written, and waits as long as they require. Fails when the pass must end.
-    async fn count<S: Sys>(&mut self, log: &PartitionLog<S>, bytes: usize) -> Result<(), PassError> {
+    async fn count<S: Sys>(&mut self, pass: &Pass<'_, S>, bytes: usize) -> Result<(), PassError> {
         #[expect(clippy::cast_precision_loss, reason = "the rate need not be exact")]
         let bytes = bytes as f64;
         self.bytes += bytes * f64::from(self.permits.running());
         #[expect(clippy::cast_sign_loss, clippy::cast_possible_truncation, reason = "saturates, and is not negative")]
         let due_ms = (self.bytes / self.bytes_per_second.max(1.0) * 1_000.0) as u64;
         let due = self.begun.plus_ms(due_ms);
-        log.sys.pace().await;
-        while due > log.sys.now() {
-            log.check_interrupted()?;
-            log.sys.sleep_until(due.min(log.sys.now().plus_ms(THROTTLE_STEP_MS))).await;
+        pass.sys.pace().await;
+        while due > pass.sys.now() {
+            pass.check_interrupted()?;
+            pass.sys.sleep_until(due.min(pass.sys.now().plus_ms(THROTTLE_STEP_MS))).await;
         }
-        log.check_interrupted()
+        pass.check_interrupted()
     }
 }
 
@@ -224,97 +123,27 @@ impl SegmentCopy {
     }
 }
 
-impl<S: Sys> PartitionLog<S> {
-    /// The part of the log that can be cleaned, if it is due.
-    ///
-    /// # Errors
-    /// The oldest record that was not cleaned could not be read.
-    pub(crate) async fn dirty(self: &Rc<Self>) -> io::Result<Option<DirtyLog>> {
-        let Some(rules) = self.machine.borrow().settings().compaction else { return Ok(None) };
-        if self.state.get() != State::Serving
-            || self.maintenance.is_locked()
-            || self.moving.is_copied.get()
-            || !self.cleaning.may_begin(self.sys.now())
-        {
-            return Ok(None);
-        }
-        // Only segments that are on the device can be cleaned; these may be by the next call.
-        self.writer.sync_ended_segments();
-        let now = self.retention_clock.time(&self.sys);
-        let (segments, log) = self.machine.borrow().compacted(self.cleaning.cleaned_to());
-        let log = CompactedLog { limit: log.limit.min(self.writer.recovery_point()), ..log };
-        let Some(cleanable) = rules.cleanable(&segments, &log, now) else { return Ok(None) };
-        self.cleaning.planned_end.set(cleanable.end);
-        let oldest = match rules.lag_max_ms {
-            i64::MAX => Timestamp::NONE,
-            _ => self.first_timestamp_from(cleanable.from).await?,
-        };
-        let is_overdue = rules.is_overdue(oldest, now);
-        Ok(rules.is_due(&cleanable, oldest, now).then_some(DirtyLog { cleanable, is_overdue }))
-    }
+/// A cleaning in progress. The segments stay as they are, except for its own swaps.
+pub(super) struct Pass<'a, S: Sys> {
+    pub(super) log: &'a PartitionLog<S>,
+    pub(super) maintenance: Maintenance<S>,
+}
 
-    /// Timestamp of the first batch in the segment that holds `offset`.
-    async fn first_timestamp_from(&self, offset: Offset) -> io::Result<Timestamp> {
-        let _read_guard = self.segment_lock.read().await;
-        let base = {
-            let machine = self.machine.borrow();
-            let index = machine.segments().partition_point(|segment| segment.base <= offset);
-            machine.segments().get(index.saturating_sub(1)).map(|segment| segment.base)
-        };
-        let Some(base) = base else { return Ok(Timestamp::NONE) };
-        let file = self.files.segment_file(base, SegmentFileKind::Log).await?;
-        let header = self.sys.read_at(&file, FilePosition(0), HEADER_BYTES).await?;
-        Ok(BatchHeader::parse_stored(&header).map_or(Timestamp::NONE, |header| header.max_timestamp()))
-    }
+impl<S: Sys> Deref for Pass<'_, S> {
+    type Target = PartitionLog<S>;
 
-    /// Cleans the part that [`dirty`](Self::dirty) has found. The caller has written the checkpoints since. False if
-    /// there was nothing to clean.
-    ///
-    /// # Errors
-    /// The disk fails. The log is as before, or partly cleaned.
-    #[inline(never)]
-    pub(crate) fn clean(self: &Rc<Self>, limits: CleaningLimits) -> LocalBoxFuture<'_, io::Result<bool>> {
-        Box::pin(async move {
-            self.cleaning.is_running.set(true);
-            let cleaned = self.lock_and_clean(limits).await;
-            self.cleaning.is_running.set(false);
-            cleaned
-        })
+    fn deref(&self) -> &Self::Target {
+        self.log
     }
+}
 
-    async fn lock_and_clean(self: &Rc<Self>, limits: CleaningLimits) -> io::Result<bool> {
-        let _guard = self.maintenance.lock().await;
-        let Some(cleanable) = self.planned_part() else { return Ok(false) };
-        match self.run_pass(cleanable, limits).await {
-            Ok(()) => Ok(true),
-            Err(PassError::Interrupted) => Ok(false),
-            Err(PassError::Damaged(error)) => {
-                self.cleaning.is_damaged.set(true);
-                self.cleaning.retry_at.set(self.sys.now().plus_ms(CLEANER_DAMAGE_RETRY_MS));
-                tracing::error!(partition = %self.name, %error, "log cannot be cleaned any more; it is served as it is");
-                Ok(true)
-            }
-            Err(PassError::Failed(error)) => {
-                self.cleaning.retry_at.set(self.sys.now().plus_ms(RETRY_MS));
-                Err(error)
-            }
-        }
-    }
-
-    fn planned_part(&self) -> Option<Cleanable> {
-        let machine = self.machine.borrow();
-        let rules = machine.settings().compaction.filter(|_| self.state.get() == State::Serving)?;
-        let (segments, log) = machine.compacted(self.cleaning.cleaned_to());
-        let log = CompactedLog { limit: log.limit.min(self.cleaning.planned_end.get()), ..log };
-        rules.cleanable(&segments, &log, self.retention_clock.time(&self.sys))
-    }
-
-    async fn run_pass(self: &Rc<Self>, cleanable: Cleanable, limits: CleaningLimits) -> Result<(), PassError> {
+impl<S: Sys> Pass<'_, S> {
+    pub(super) async fn run(&self, cleanable: Cleanable, limits: CleaningLimits) -> Result<(), PassError> {
         // Order: the cleaned segments get the names of those that entries refer to.
-        let revoked = self.writer.revoke_entries().await;
+        let revoked = self.local.revoke_entries().await;
         self.check_interrupted()?;
         revoked.map_err(PassError::Failed)?;
-        self.writer.remove_snapshots_below(cleanable.end).await?;
+        self.local.remove_snapshots_below(cleanable.end).await?;
         let begun = self.sys.now();
         let mut throttle =
             Throttle { begun, bytes: 0.0, bytes_per_second: limits.bytes_per_second, permits: limits.permits };
@@ -325,7 +154,7 @@ impl<S: Sys> PartitionLog<S> {
         let map = self.sys.spawn_blocking(move || KeyMap::new(key_bytes, key_load, seed)).await;
         let map = self.build_key_map(map.pausing(self.sys.helper_pause()), cleanable, &mut throttle).await?;
         let (segments, delete_retention_ms, segment_bytes, last_batches) = {
-            let machine = self.machine.borrow();
+            let machine = self.machine();
             let settings = machine.settings();
             let segment_bytes = settings.roll.segment_bytes.min(settings.index.log_bytes_max());
             let delete_retention_ms = settings.compaction.map_or(i64::MAX, |rules| rules.delete_retention_ms);
@@ -335,7 +164,7 @@ impl<S: Sys> PartitionLog<S> {
         let keys = map.len();
         let now = self.retention_clock.time(&self.sys);
         let expiry =
-            self.cleaning.pending_expiry.borrow_mut().begin_pass(cleanable.from, limits.cleaned_by_others, now);
+            self.jobs.cleaning.pending_expiry.borrow_mut().begin_pass(cleanable.from, limits.cleaned_by_others, now);
         let mut copying = Copying::new(map, last_batches, expiry, self.sys.wall() + delete_retention_ms);
         let (mut bytes_before, mut bytes_after) = (0, 0);
         for bases in group(&segments, cleanable.end, segment_bytes) {
@@ -349,8 +178,8 @@ impl<S: Sys> PartitionLog<S> {
         }
         self.sys.spawn_blocking(move || drop(copying)).await;
         self.check_interrupted()?;
-        self.cleaning.cleaned_to.set(Some(end));
-        self.cleaning.is_damaged.set(false);
+        self.jobs.cleaning.cleaned_to.set(Some(end));
+        self.jobs.cleaning.is_damaged.set(false);
         let (from, took_ms) = (cleanable.from.0, self.sys.now().since_ns(begun) / 1_000_000);
         tracing::info!(partition = %self.name, from, to = end.0, keys, bytes_before, bytes_after, took_ms, "log cleaned");
         Ok(())
@@ -358,9 +187,9 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Fails if the pass must end because the log no longer serves, is no longer compacted, or must be truncated.
     fn check_interrupted(&self) -> Result<(), PassError> {
-        let is_compacted = self.machine.borrow().settings().compaction.is_some();
-        let may_go_on = is_compacted && self.state.get() == State::Serving && !self.is_being_truncated();
-        if may_go_on && !self.moving.is_copied.get() { Ok(()) } else { Err(PassError::Interrupted) }
+        let is_compacted = self.machine().settings().compaction.is_some();
+        let may_go_on = is_compacted && self.state() == State::Serving && !self.is_being_truncated();
+        if may_go_on && !self.jobs.moving.is_copied.get() { Ok(()) } else { Err(PassError::Interrupted) }
     }
 
     /// The first pass: finds the last offset of each key.
@@ -372,15 +201,14 @@ impl<S: Sys> PartitionLog<S> {
     ) -> Result<KeyMap, PassError> {
         let mut keys = KeyWalk::new(map, cleanable.from);
         let spans: Vec<(Offset, Offset, u64)> = {
-            let machine = self.machine.borrow();
+            let machine = self.machine();
             let segments = machine.segments();
             let spans = segments.iter().zip(segments.iter().skip(1)).map(|(s, next)| (s.base, next.base, s.bytes));
             spans.filter(|(base, next, _)| *next > cleanable.from && *base < cleanable.end).collect()
         };
         for (base, next, bytes) in spans {
-            // The maintenance mutex is held, so the segment's files stay as they are.
-            keys.expect_aborted(self.aborted(base, base, next).await?);
-            let file = self.files.segment_file(base, SegmentFileKind::Log).await?;
+            keys.expect_aborted(self.maintenance.aborted(base, base, next).await?);
+            let file = self.maintenance.open(base).await?;
             let mut cursor = SegmentCursor::new(bytes);
             while let Some(chunk) = self.read_chunk(&file, &mut cursor, throttle).await? {
                 let step;
@@ -405,7 +233,7 @@ impl<S: Sys> PartitionLog<S> {
     /// end.
     async fn read_chunk(
         &self,
-        file: &S::File,
+        file: &ReadHandle<S::File>,
         cursor: &mut SegmentCursor,
         throttle: &mut Throttle,
     ) -> Result<Option<Bytes>, PassError> {
@@ -414,7 +242,7 @@ impl<S: Sys> PartitionLog<S> {
             return Ok(None);
         }
         let bytes = cursor.needed.max(CLEANER_PIECE_BYTES).min(cursor.left());
-        let chunk = self.sys.read_at(file, cursor.position, bytes).await?;
+        let chunk = self.local.read(file, cursor.position, bytes).await?;
         throttle.count(self, chunk.len()).await?;
         cursor.read = chunk.len();
         Ok(Some(chunk))
@@ -422,7 +250,7 @@ impl<S: Sys> PartitionLog<S> {
 
     /// The second pass over one group: copies it and replaces it with the copy. Returns the bytes before and after.
     async fn clean_group(
-        self: &Rc<Self>,
+        &self,
         bases: &[Offset],
         copying: Copying,
         throttle: &mut Throttle,
@@ -453,7 +281,7 @@ impl<S: Sys> PartitionLog<S> {
         mut copying: Copying,
         throttle: &mut Throttle,
     ) -> Result<(Copying, u64, Option<CleanedSegment>), PassError> {
-        let mut copy = SegmentCopy::new(first, self.machine.borrow().settings().index);
+        let mut copy = SegmentCopy::new(first, self.machine().settings().index);
         let mut log = None;
         if bases.len() > 1 {
             log = Some(self.create_cleaned(first, SegmentFileKind::Log).await?);
@@ -462,8 +290,8 @@ impl<S: Sys> PartitionLog<S> {
         for base in bases.iter().copied() {
             let (bytes, next) = self.ended_segment(base).ok_or(PassError::Interrupted)?;
             before += bytes;
-            copying.expect_aborted(self.aborted(base, base, next).await?);
-            let file = self.files.segment_file(base, SegmentFileKind::Log).await?;
+            copying.expect_aborted(self.maintenance.aborted(base, base, next).await?);
+            let file = self.maintenance.open(base).await?;
             let mut cursor = SegmentCursor::new(bytes);
             while let Some(chunk) = self.read_chunk(&file, &mut cursor, throttle).await? {
                 let fed;
@@ -496,7 +324,7 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Size of a segment that has ended, and the base offset of the next.
     fn ended_segment(&self, base: Offset) -> Option<(u64, Offset)> {
-        let machine = self.machine.borrow();
+        let machine = self.machine();
         let segments = machine.segments();
         let index = segments.iter().position(|segment| segment.base == base)?;
         Some((segments.get(index)?.bytes, segments.get(index + 1)?.base))
@@ -506,7 +334,7 @@ impl<S: Sys> PartitionLog<S> {
     async fn copy_unchanged(
         &self,
         base: Offset,
-        source: &S::File,
+        source: &ReadHandle<S::File>,
         bytes: u64,
         throttle: &mut Throttle,
     ) -> Result<S::File, PassError> {
@@ -522,8 +350,8 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     async fn create_cleaned(&self, base: Offset, kind: SegmentFileKind) -> io::Result<S::File> {
-        let path = staged_path_of(self.files.directory(), base, kind, FileStage::Cleaned);
-        let file = self.files.open(path, OpenMode::Create).await?;
+        let path = staged_path_of(self.local.files.directory(), base, kind, FileStage::Cleaned);
+        let file = self.local.files.open(path, OpenMode::Create).await?;
         self.sys.truncate(&file, 0).await?;
         Ok(file)
     }
