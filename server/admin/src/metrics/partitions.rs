@@ -222,7 +222,7 @@ mod tests {
             key: PartitionKey { topic: TopicId::ZERO, index: PartitionIndex(0) },
             is_led: true,
             is_failing: false,
-            directory: 0,
+            directory: Default::default(),
             log_start: Offset(0),
             log_end: Offset(0),
             high_watermark: Offset(0),

@@ -167,7 +167,7 @@ impl LogDirectory {
 }
 
 /// Names a data directory during one run of a node. The metadata uses the directory's [`id`](LogDirectory::id) instead.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DiskId(usize);
 
 impl DiskId {
