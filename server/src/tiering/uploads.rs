@@ -19,7 +19,7 @@ use corelane_core::remote::tags::Tag;
 use super::{Step, StepError, TieredPartition, Tiering, record};
 use crate::counters::remote::RemotePartitionState;
 use crate::shard::ShardSys;
-use crate::storage::{Freshness, PartitionLog, SegmentCopy};
+use crate::storage::{Freshness, PartitionLog, SegmentCopy, Snapshot};
 use crate::task_sync::{Either, first_of};
 
 /// An upload that has not finished. Its next attempt keeps the id, so a store that refuses writes does not grow the
@@ -126,7 +126,7 @@ impl<S: ShardSys> Tiering<S> {
         self.check_marker().await?;
         let id = Uuid::from_random(self.shard.random_bits());
         let mut copy = log.local.read_for_copy(local, end, id, log.node, partition.snapshot.take()).await?;
-        partition.snapshot.replace(Some((end, copy.indexes.producer_snapshot.clone())));
+        partition.snapshot.replace(Some(Snapshot { end, contents: copy.indexes.producer_snapshot.clone() }));
         if !self.is_in_term(partition, term) || copy.segment.epochs.is_empty() {
             return Ok(None);
         }

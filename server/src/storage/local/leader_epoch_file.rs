@@ -151,7 +151,8 @@ mod tests {
             epochs
         };
         let ran = run_shards(&[0], ShardOptions::default(), move |sys: RuntimeSys<()>| async move {
-            let (directory, file) = (tempfile::tempdir().unwrap(), LeaderEpochFile::new(LeaderEpochs::default()));
+            let directory = tempfile::tempdir().unwrap();
+            let file = LeaderEpochFile::new(LeaderEpochs::default());
             let updates = (1..=8).map(|epoch| file.update(&sys, directory.path(), epochs(epoch)));
             all_of(updates.collect()).await.into_iter().for_each(Result::unwrap);
             assert_eq!(LeaderEpochFile::read(&sys, directory.path()).await.unwrap(), epochs(8));

@@ -50,8 +50,13 @@ pub(in crate::storage) struct LogFiles<S: Sys> {
     pub(in crate::storage) open_files: Rc<OpenFiles<S>>,
     priority: Priority,
     segments: RefCell<BTreeMap<Offset, SegmentFiles<S>>>,
-    /// The base and the `.log` of the last of them, which each append and most reads need.
-    active: RefCell<(Offset, S::File)>,
+    /// Kept outside the map too, because each append and most reads need it.
+    active: RefCell<ActiveSegment<S>>,
+}
+
+struct ActiveSegment<S: Sys> {
+    base: Offset,
+    log: S::File,
 }
 
 impl<S: Sys> LogFiles<S> {
@@ -74,7 +79,7 @@ impl<S: Sys> LogFiles<S> {
             open_files,
             priority,
             segments,
-            active: RefCell::new((active, log)),
+            active: RefCell::new(ActiveSegment { base: active, log }),
         })
     }
 
@@ -101,7 +106,7 @@ impl<S: Sys> LogFiles<S> {
 
     /// The `.log` of the active segment.
     pub(super) fn active_log(&self) -> S::File {
-        self.active.borrow().1.clone()
+        self.active.borrow().log.clone()
     }
 
     /// The `.log` of a segment, if it is open.
@@ -110,7 +115,7 @@ impl<S: Sys> LogFiles<S> {
     }
 
     fn get(&self, base: Offset, kind: SegmentFileKind) -> Option<S::File> {
-        if kind == SegmentFileKind::Log && base == self.active.borrow().0 {
+        if kind == SegmentFileKind::Log && base == self.active.borrow().base {
             return Some(self.active_log());
         }
         self.segments.borrow_mut().get_mut(&base).and_then(|files| files.slot(kind).clone())
@@ -129,7 +134,7 @@ impl<S: Sys> LogFiles<S> {
 
     /// Makes the segment at `base` the active one.
     pub(super) fn begin_segment(&self, base: Offset, log: S::File) {
-        self.active.replace((base, log.clone()));
+        self.active.replace(ActiveSegment { base, log: log.clone() });
         self.segments.borrow_mut().insert(base, SegmentFiles::of_log(log));
     }
 
@@ -144,7 +149,7 @@ impl<S: Sys> LogFiles<S> {
         let mut segments = self.segments.borrow_mut();
         let Some(files) = segments.get_mut(&base) else { return false };
         files.close_indexes();
-        if base == self.active.borrow().0 {
+        if base == self.active.borrow().base {
             return false;
         }
         let is_in_use = files.log.as_ref().is_some_and(S::is_shared);
@@ -167,7 +172,7 @@ impl<S: Sys> LogFiles<S> {
     /// A file of a segment, opened for reading if it is not open.
     pub(super) async fn segment_file(self: &Rc<Self>, base: Offset, kind: SegmentFileKind) -> io::Result<S::File> {
         // Appends share the indexes of the active segment.
-        let mode = if base == self.active.borrow().0 { OpenMode::Write } else { OpenMode::Read };
+        let mode = if base == self.active.borrow().base { OpenMode::Write } else { OpenMode::Read };
         self.opened_file(base, kind, mode).await
     }
 

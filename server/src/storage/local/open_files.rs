@@ -33,7 +33,7 @@ type SegmentKey = (usize, Offset);
 /// The files that the logs of a shard hold open.
 pub(crate) struct OpenFiles<S: Sys> {
     /// Segments with files that can be closed, in the order in which these were opened.
-    opened: RefCell<VecDeque<(Weak<LogFiles<S>>, Offset)>>,
+    opened: RefCell<VecDeque<OpenedSegment<S>>>,
     opened_max: usize,
     /// Segments that have left `opened` while their `.log` was in use.
     in_use: RefCell<BTreeMap<SegmentKey, Weak<LogFiles<S>>>>,
@@ -43,6 +43,19 @@ pub(crate) struct OpenFiles<S: Sys> {
     searches: Rc<Semaphore>,
     /// The process ran out of descriptors, and the other shards were not notified yet.
     was_short: Cell<bool>,
+}
+
+struct OpenedSegment<S: Sys> {
+    files: Weak<LogFiles<S>>,
+    base: Offset,
+}
+
+/// The permits that a roll needs.
+pub(super) struct RollPermits {
+    /// Held until the `.log` of the ended segment is synced.
+    pub(super) ended_log: Permit,
+    /// Held until the roll is complete.
+    pub(super) roll: Permit,
 }
 
 impl<S: Sys> OpenFiles<S> {
@@ -59,13 +72,13 @@ impl<S: Sys> OpenFiles<S> {
         })
     }
 
-    /// Waits until one more segment may end. Returns a permit to hold until its log is on the device, and one to hold
-    /// until it has ended.
-    pub(super) async fn permit_roll(&self, sys: &S) -> (Permit, Permit) {
+    /// Waits until one more segment may be rolled.
+    pub(super) async fn permit_roll(&self, sys: &S) -> RollPermits {
         let ended_logs_max = (ENDED_LOGS_MAX / usize::from(sys.shards())).max(ENDED_LOGS_OF_A_SHARD_MIN);
         // Order: a roll returns the second permit, only a sync returns the first.
         let ended_log = self.ended_logs.acquire(ended_logs_max).await;
-        (ended_log, self.rolls.acquire(FILES_AT_ONCE_MAX).await)
+        let roll = self.rolls.acquire(FILES_AT_ONCE_MAX).await;
+        RollPermits { ended_log, roll }
     }
 
     /// Waits until one more sync may open files.
@@ -90,7 +103,7 @@ impl<S: Sys> OpenFiles<S> {
 
     /// Notes that files of a segment were opened, and closes those of the oldest segments above the bound.
     pub(super) fn note_opened(&self, files: &Rc<LogFiles<S>>, base: Offset) {
-        self.opened.borrow_mut().push_back((Rc::downgrade(files), base));
+        self.opened.borrow_mut().push_back(OpenedSegment { files: Rc::downgrade(files), base });
         self.close_oldest(self.opened_max);
     }
 
@@ -98,7 +111,7 @@ impl<S: Sys> OpenFiles<S> {
     fn close_oldest(&self, segments_max: usize) {
         let mut opened = self.opened.borrow_mut();
         while opened.len() > segments_max {
-            let Some((files, base)) = opened.pop_front() else { return };
+            let Some(OpenedSegment { files, base }) = opened.pop_front() else { return };
             if files.upgrade().is_some_and(|files| files.close_unneeded(base)) {
                 self.in_use.borrow_mut().insert((files.as_ptr().addr(), base), files);
             }

@@ -22,8 +22,15 @@ use crate::sys::{OpenMode, Sys};
 /// may go back far. Kafka's tiered storage also needs one for each segment.
 const SNAPSHOTS_KEPT: usize = 3;
 
+/// A producer snapshot.
+pub(crate) struct Snapshot {
+    /// It covers the batches below this offset.
+    pub(crate) end: Offset,
+    pub(crate) contents: Bytes,
+}
+
 /// The producer snapshots in a partition's directory, by the offsets that name them.
-pub(in crate::storage) struct ProducerSnapshots(RefCell<BTreeSet<Offset>>);
+pub(super) struct ProducerSnapshots(RefCell<BTreeSet<Offset>>);
 
 impl ProducerSnapshots {
     pub(super) fn new(offsets: BTreeSet<Offset>) -> Self {
@@ -108,12 +115,12 @@ impl<S: Sys> LocalLog<S> {
 impl<S: Sys> Writer<S> {
     /// Writes a snapshot of the producers as of the log's end.
     pub(super) async fn write_producer_snapshot(&self) -> io::Result<()> {
-        let (end, contents) = self.take_producer_snapshot().await;
+        let Snapshot { end, contents } = self.take_producer_snapshot().await;
         self.store_producer_snapshot(end, contents).await
     }
 
     /// The log's end, and the snapshot as of it. Many producers take several turns.
-    pub(super) async fn take_producer_snapshot(&self) -> (Offset, Bytes) {
+    pub(super) async fn take_producer_snapshot(&self) -> Snapshot {
         let end = self.machine.borrow().log_end();
         let count = self.machine.borrow().producers().len();
         let mut builder = SnapshotBuilder::new(count);
@@ -124,10 +131,10 @@ impl<S: Sys> Writer<S> {
             let machine = self.machine.borrow();
             if machine.producers().len() != count || machine.log_end() != end {
                 // The expiry does not wait for the append queue.
-                return (machine.log_end(), machine.producers().to_snapshot());
+                return Snapshot { end: machine.log_end(), contents: machine.producers().to_snapshot() };
             }
             builder.add(machine.producers(), PRODUCERS_PER_STEP_MAX);
         }
-        (end, builder.finish())
+        Snapshot { end, contents: builder.finish() }
     }
 }

@@ -36,18 +36,16 @@ use crate::task_sync::LocalBoxFuture;
 impl<S: Sys> Maintenance<S> {
     /// The segments that retention would remove now.
     pub(in crate::storage) async fn expired(&self, clock: &SharedClock) -> io::Result<Option<Expired>> {
-        let (bases, is_dated) = {
+        let bases: Vec<Offset> = {
             let machine = self.machine.borrow();
             let timeless =
                 machine.segments().iter().filter(|s| machine.largest(s).timestamp < Timestamp(0) && s.bytes > 0);
-            let retention = machine.settings().retention;
-            (
-                timeless.map(|segment| segment.base).collect::<Vec<_>>(),
-                retention.deletes && retention.age_max_ms.is_some(),
-            )
+            timeless.map(|segment| segment.base).collect()
         };
+        let retention = self.machine.borrow().settings().retention;
+        let expires_by_age = retention.deletes && retention.age_max_ms.is_some();
         let mut modified = BTreeMap::new();
-        for base in bases.into_iter().filter(|_| is_dated) {
+        for base in bases.into_iter().filter(|_| expires_by_age) {
             modified.insert(base, self.modified(base).await?);
         }
         // Kafka keeps an active segment whose records are all deleted. It may be the one that fills the disk.
@@ -106,7 +104,8 @@ impl<S: Sys> Maintenance<S> {
         if delay_ms == 0 || self.disk_needs_room().await {
             return remove_all(&self.sys, deleted).await;
         }
-        let (sys, name) = (self.sys.clone(), self.name.clone());
+        let sys = self.sys.clone();
+        let name = self.name.clone();
         let directory = self.files.directory().clone();
         let floor = Arc::clone(self.files.disk().floor());
         self.sys.spawn_as(Class::Background, "remove segment", async move {

@@ -27,10 +27,10 @@ use crate::storage::disk::path_of;
 use crate::sys::{OpenMode, Sys};
 
 /// Length of each `.txnindex` of a log, by the base offset of its segment.
-pub(in crate::storage) type IndexLengths = BTreeMap<Offset, u64>;
+pub(super) type IndexLengths = BTreeMap<Offset, u64>;
 
 /// The `.txnindex` files of a log. Only segments that have aborted transactions have one.
-pub(in crate::storage) struct TransactionIndexes(RefCell<IndexLengths>);
+pub(super) struct TransactionIndexes(RefCell<IndexLengths>);
 
 impl TransactionIndexes {
     pub(super) fn new(lengths: IndexLengths) -> Self {
@@ -104,7 +104,8 @@ impl TransactionIndexes {
                 sys.read_at(&file, FilePosition(first * ABORTED_BYTES as u64), bytes).await
             };
             // Entries ascend by their markers: a binary search skips transactions that ended before the range.
-            let (mut low, mut high) = (0, count);
+            let mut low = 0;
+            let mut high = count;
             while low < high {
                 let middle = low + (high - low) / 2;
                 if parse(&read(middle, 1).await?).next().is_some_and(|aborted| aborted.last_offset < from) {
@@ -145,11 +146,8 @@ impl<S: Sys> Writer<S> {
             return Ok(());
         }
         let segment = self.machine.borrow().active().base;
-        if self
-            .files
-            .retry_opening(|| self.transaction_indexes.append(&self.sys, self.files.directory(), segment, &aborted))
-            .await?
-        {
+        let append = || self.transaction_indexes.append(&self.sys, self.files.directory(), segment, &aborted);
+        if self.files.retry_opening(append).await? {
             self.unsynced.add_name();
         }
         self.note_changed([(segment, SegmentFileKind::TransactionIndex)]);
@@ -196,7 +194,7 @@ impl<S: Sys> Segments<S> {
 
 /// Repairs the `.txnindex` of a segment that was scanned. Keeps the entries of markers below `trusted_to`, and appends
 /// those of `scanned`. Returns its length, unless it is empty.
-pub(in crate::storage) async fn repair<S: Sys>(
+pub(super) async fn repair<S: Sys>(
     sys: &S,
     directory: &Path,
     segment: Offset,

@@ -111,7 +111,8 @@ impl<S: Sys> Journal<S> {
         if let Err(error) = outcome
             && self.retry_at.replace(Some(self.sys.now().plus_ms(JOURNAL_RETRY_MS))).is_none()
         {
-            let (path, error) = (self.path(), WithRemedy(&error));
+            let path = self.path();
+            let error = WithRemedy(&error);
             tracing::warn!(path = %path.display(), %error,
                 "the journal cannot be written; until it can, each strict partition fsyncs its own segment, which is slower");
         }

@@ -21,6 +21,7 @@ use crate::storage::disk::segment_files::{path_of, remove_all};
 use crate::sys::{DirectoryEntry, OpenMode, Sys};
 use crate::task_sync::for_each_at_most;
 
+/// An entry as [`journal::read`] returns it: its destination, and the bytes to write there.
 type Entry<'a> = (Destination<'a>, &'a [u8]);
 
 /// Replays and removes the journals among the `names` of a data directory.
@@ -59,9 +60,11 @@ async fn replay<S: Sys>(sys: &S, root: &Path, name: &str) -> io::Result<bool> {
     let path = root.join(name);
     let file = sys.read_file(path.clone()).await?.unwrap_or_default();
     let JournalContents { entries, error } = journal::read(&file);
-    let segment_of = |(to, _): &Entry<'_>| (to.token, to.segment);
-    let segments = entries.chunk_by(|a, b| a.0.folder == b.0.folder && segment_of(a) == segment_of(b)).collect();
-    let (replayed, failure) = (Cell::new(0), RefCell::new(None));
+    let segments = entries
+        .chunk_by(|(a, _), (b, _)| a.folder == b.folder && a.token == b.token && a.segment == b.segment)
+        .collect();
+    let replayed = Cell::new(0);
+    let failure = RefCell::new(None);
     let replay_one = async |entries: &[Entry<'_>]| match replay_segment(sys, root, &file, entries).await {
         Ok(count) => replayed.update(|all| all + count),
         Err(error) => {
@@ -80,7 +83,8 @@ async fn replay<S: Sys>(sys: &S, root: &Path, name: &str) -> io::Result<bool> {
              a broker fetches them from the other replicas"
         )));
     }
-    let (replayed, obsolete) = (replayed.get(), entries.len() - replayed.get());
+    let replayed = replayed.get();
+    let obsolete = entries.len() - replayed;
     tracing::info!(path = %path.display(), replayed, obsolete, "journal replayed");
     Ok(file.len() >= journal::RING_START)
 }

@@ -45,14 +45,20 @@ pub(crate) struct BatchList<File> {
     /// The batches are being downloaded, and the list is empty.
     pub(crate) is_pending: bool,
     batches: Vec<LogBatch>,
-    /// The indexes and producers of the batches that have records of a transaction.
-    transactional: Vec<(usize, ProducerId)>,
+    transactional: Vec<TransactionalBatch>,
     /// The place of the first batch.
     position: FilePosition,
     end: Offset,
     bytes: u64,
     /// A batch does not begin at the end of the one before.
     has_jump: bool,
+}
+
+/// A listed batch that has records of a transaction.
+struct TransactionalBatch {
+    /// Its index in the list.
+    index: usize,
+    producer: ProducerId,
 }
 
 impl<File> BatchList<File> {
@@ -118,12 +124,12 @@ impl<File> BatchList<File> {
             self.bytes -= last.bytes;
             self.end = last.offsets.start;
         }
-        self.transactional.retain(|(index, _)| *index < self.batches.len());
+        self.transactional.retain(|batch| batch.index < self.batches.len());
     }
 
     fn mark_aborted(&mut self, aborted: &[AbortedTransaction]) {
         let by_marker = aborted.iter().map(|it| ((it.producer, it.last_offset), it.first_offset)).collect_map();
-        for &(index, producer) in &self.transactional {
+        for &TransactionalBatch { index, producer } in &self.transactional {
             let batch = &mut self.batches[index];
             let offset = batch.offsets.start;
             let next_abort = by_marker.range((producer, offset)..=(producer, Offset(i64::MAX))).next();
@@ -156,10 +162,11 @@ impl<File> BatchList<File> {
         let batch =
             LogBatch { offsets: self.end..end, content, bytes: bytes - self.bytes, timestamp: header.max_timestamp() };
         if query.committed_only && batch.is_deliverable() && header.attributes().is_transactional() {
-            self.transactional.push((self.batches.len(), header.producer_id()));
+            self.transactional.push(TransactionalBatch { index: self.batches.len(), producer: header.producer_id() });
         }
         self.batches.push(batch);
-        (self.end, self.bytes) = (end, bytes);
+        self.end = end;
+        self.bytes = bytes;
         end < query.offsets.end
     }
 }
@@ -260,7 +267,8 @@ impl<S: Sys> Segments<S> {
         last: FilePosition,
     ) -> io::Result<Option<FilePosition>> {
         let start = self.scan_start(extent.segment, offsets.start.plus(-1).max(extent.segment)).await?;
-        let (mut previous, mut suspect) = (None::<BatchAt>, None);
+        let mut previous: Option<BatchAt> = None;
+        let mut suspect = None;
         let is_done = |batch: &BatchAt, _: &BatchHeader| {
             let overlapped = previous.replace(*batch).filter(|previous| batch.base_offset <= previous.last_offset);
             let is_outside = !(extent.segment..offsets.end).contains(&batch.last_offset);

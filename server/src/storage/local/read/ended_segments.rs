@@ -19,9 +19,9 @@ use corelane_core::remote::read_back::{Digest, LocalRecords};
 use corelane_core::remote::segment::{RemoteSegment, SegmentState};
 
 use crate::storage::disk::path_of;
-use crate::storage::local::LocalLog;
 use crate::storage::local::locks::Maintenance;
 use crate::storage::local::recovery::segment_scan::scan_batches;
+use crate::storage::local::{LocalLog, Snapshot};
 use crate::sys::{OpenMode, Sys};
 
 /// A segment that is ready for its upload. The file stays readable if the log removes it meanwhile.
@@ -30,9 +30,6 @@ pub(crate) struct SegmentCopy<S: Sys> {
     pub(crate) file: S::File,
     pub(crate) indexes: SegmentIndexes,
 }
-
-/// A producer snapshot, and the offset that it is of.
-pub(crate) type Snapshot = (Offset, Bytes);
 
 impl<S: Sys> LocalLog<S> {
     /// Reads `local`, which ends at `end`. `earlier` is the snapshot of the last upload, which spares a long replay if
@@ -48,10 +45,8 @@ impl<S: Sys> LocalLog<S> {
         broker: NodeId,
         earlier: Option<Snapshot>,
     ) -> io::Result<SegmentCopy<S>> {
-        let (epochs, mut all_epochs) = {
-            let machine = self.machine.borrow();
-            (machine.epochs().within(local.base, end), machine.epochs().clone())
-        };
+        let epochs = self.machine.borrow().epochs().within(local.base, end);
+        let mut all_epochs = self.machine.borrow().epochs().clone();
         all_epochs.truncate_to(end);
         let producer_snapshot = self.snapshot_at(end, earlier).await?;
         // No segment is removed or moved meanwhile, so a missing transaction index means that there is none.
@@ -65,8 +60,11 @@ impl<S: Sys> LocalLog<S> {
         let transactions = self.read_transaction_index(local.base).await?;
         let aborted_later = maintenance.aborted(end, end, end).await?;
         let snapshot = producer_snapshot.clone();
-        let prepare = move || (without_padding(local, &offsets, &times), later_commits(&snapshot, end, &aborted_later));
-        let ((offsets, times), later_commits) = self.sys.spawn_blocking(prepare).await;
+        let prepare = move || {
+            let (offsets, times) = without_padding(local, &offsets, &times);
+            (offsets, times, later_commits(&snapshot, end, &aborted_later))
+        };
+        let (offsets, times, later_commits) = self.sys.spawn_blocking(prepare).await;
         let later_commits = later_commits.map_err(io::Error::other)?;
         let has_timestamps = local.largest.timestamp >= Timestamp(0);
         let segment = RemoteSegment {
@@ -151,8 +149,8 @@ impl<S: Sys> LocalLog<S> {
         let mut producers = ProducerStates::new();
         let mut first = 0;
         for (index, segment) in segments.iter().enumerate().rev() {
-            let known = match earlier.as_ref().filter(|(offset, _)| *offset == segment.base) {
-                Some((offset, bytes)) => ProducerStates::from_snapshot(bytes, *offset).ok(),
+            let known = match earlier.as_ref().filter(|earlier| earlier.end == segment.base) {
+                Some(earlier) => ProducerStates::from_snapshot(&earlier.contents, earlier.end).ok(),
                 None => self.stored_snapshot(segment.base).await?.map(|(_, producers)| producers),
             };
             if let Some(known) = known {
@@ -175,13 +173,13 @@ impl<S: Sys> LocalLog<S> {
     /// Describes the records at `offsets`, which lie in ended segments. The caller must check afterwards that none of
     /// them was removed meanwhile.
     pub(crate) async fn local_records(&self, offsets: Range<Offset>) -> io::Result<LocalRecords> {
-        let (segments, epochs) = {
+        let segments: Vec<Segment> = {
             let machine = self.machine.borrow();
             let all = machine.segments();
             let first = all.partition_point(|it| it.base <= offsets.start).saturating_sub(1);
-            let segments: Vec<Segment> = all[first..].iter().take_while(|it| it.base < offsets.end).copied().collect();
-            (segments, machine.epochs().clone())
+            all[first..].iter().take_while(|it| it.base < offsets.end).copied().collect()
         };
+        let epochs = self.machine.borrow().epochs().clone();
         let mut digest = Digest::of(offsets.clone());
         let mut aborted = Vec::new();
         for segment in &segments {

@@ -67,7 +67,8 @@ impl<S: Sys> Segments<S> {
             self.sys.read_at(&file, FilePosition(first * ENTRY_BYTES as u64), bytes).await
         };
         // That point is in `low..=high`.
-        let (mut low, mut high) = (0, self.sys.len(&file)? / ENTRY_BYTES as u64);
+        let mut low = 0;
+        let mut high = self.sys.len(&file)? / ENTRY_BYTES as u64;
         while (high - low) * ENTRY_BYTES as u64 > INDEX_WINDOW_BYTES {
             let middle = low + (high - low) / 2;
             if lies_before(&read(middle, 1).await?) {

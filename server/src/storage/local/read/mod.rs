@@ -17,7 +17,7 @@ use bytes::{Bytes, BytesMut};
 use corelane_core::base::{FilePosition, Offset, Timestamp};
 use corelane_core::log::names::SegmentFileKind;
 
-use self::tail_cache::{Cached, TailCache};
+use self::tail_cache::{Cached, PlannedRead, TailCache};
 use super::LocalLog;
 use super::locks::Segments;
 use crate::sys::{OpenMode, Sys};
@@ -90,7 +90,11 @@ impl TailCache {
 
     /// Gives the reads of one message to another shard their first bytes, as far as the bounds allow.
     pub(crate) fn lend_batches<'a, File: 'a>(&self, reads: impl Iterator<Item = (&'a mut StoredBatches<File>, u64)>) {
-        self.lend(reads.map(|(batches, len)| (&mut batches.cached, batches.position, len)));
+        self.lend(reads.map(|(batches, len)| PlannedRead {
+            cached: &mut batches.cached,
+            position: batches.position,
+            len: len as usize,
+        }));
     }
 }
 

@@ -106,7 +106,8 @@ mod tests {
         let mut builder = BatchBuilder::new(BatchOptions::default());
         builder.append(Timestamp(1), None, Some(&[7; 1_000]), &[]);
         let batches = [StampedBatch::unchanged(&builder.build().unwrap())];
-        let (tail, len) = (Tail::new(Rc::new(TailCache::new(ShardId(0)))), batches[0].size_bytes());
+        let tail = Tail::new(Rc::new(TailCache::new(ShardId(0))));
+        let len = batches[0].size_bytes();
         let is_cached = |number: &usize| {
             tail.note_write(Offset(0), FilePosition((number * len) as u64), len, &batches);
             tail.run.get().is_some()

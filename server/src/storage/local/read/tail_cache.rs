@@ -18,7 +18,14 @@ use corelane_core::limits::{
     NOTICE_RECORD_BYTES_MAX, TAIL_CACHE_BYTES, TAIL_CACHE_WRITES, TAIL_LENT_BYTES_MAX, TAIL_READ_WRITES_MAX,
 };
 
-/// Counts the writes of one cache.
+/// One read for which [`TailCache::lend`] may copy bytes.
+pub(super) struct PlannedRead<'a> {
+    pub(super) cached: &'a mut Cached,
+    pub(super) position: FilePosition,
+    pub(super) len: usize,
+}
+
+/// The sequence number of a write in one cache.
 #[derive(Clone, Copy)]
 pub(in crate::storage) struct WriteNumber(u64);
 
@@ -146,22 +153,21 @@ impl TailCache {
     }
 
     /// Gives the reads of one message their bytes, as far as the bounds allow.
-    pub(super) fn lend<'a>(&self, reads: impl Iterator<Item = (&'a mut Cached, FilePosition, u64)>) {
-        let reads = reads.filter(|(cached, ..)| matches!(cached, Cached::InRing(..)));
-        let mut reads: Vec<_> = reads.map(|(cached, position, len)| (cached, position, len as usize)).collect();
+    pub(super) fn lend<'a>(&self, reads: impl Iterator<Item = PlannedRead<'a>>) {
+        let mut reads: Vec<_> = reads.filter(|read| matches!(read.cached, Cached::InRing(..))).collect();
         if reads.is_empty() {
             return;
         }
         let free = TAIL_LENT_BYTES_MAX.saturating_sub(self.lent_bytes.load(Ordering::Relaxed));
-        let capacity = reads.iter().map(|(.., len)| len).sum::<usize>().min(NOTICE_RECORD_BYTES_MAX).min(free);
+        let capacity = reads.iter().map(|read| read.len).sum::<usize>().min(NOTICE_RECORD_BYTES_MAX).min(free);
         let mut bytes = BytesMut::with_capacity(capacity);
-        reads.retain_mut(|(cached, position, len)| {
+        reads.retain_mut(|PlannedRead { cached, position, len }| {
             let cached = std::mem::take(*cached);
             bytes.len() + *len <= capacity && self.copy(&cached, *position, *len, &mut bytes)
         });
         self.lent_bytes.fetch_add(bytes.capacity(), Ordering::Relaxed);
         let mut loan = Bytes::from_owner(Loan { bytes, lent_bytes: Arc::clone(&self.lent_bytes) });
-        for (cached, _, len) in reads {
+        for PlannedRead { cached, len, .. } in reads {
             *cached = Cached::Lent(loan.split_to(len));
         }
     }
@@ -199,7 +205,8 @@ impl Ring {
         let mut number = newest.0;
         for _ in 0..TAIL_READ_WRITES_MAX {
             let write = self.writes.get(number.checked_sub(self.first_number)? as usize)?;
-            let (start, at) = (write.file_position.0, self.index(write.ring_position));
+            let start = write.file_position.0;
+            let at = self.index(write.ring_position);
             if missing.end > start + u64::from(write.len) {
                 return None;
             }
@@ -244,7 +251,9 @@ mod tests {
             file.extend_from_slice(&written);
 
             let behind = 1 + below(file.len().min(600));
-            let (start, len, mut read) = (file.len() - behind, 1 + below(behind + 1), BytesMut::new());
+            let start = file.len() - behind;
+            let len = 1 + below(behind + 1);
+            let mut read = BytesMut::new();
             if cache.copy(&Cached::InRing(HERE, number), FilePosition(start as u64), len, &mut read) {
                 assert_eq!(Some(&read[..]), file.get(start..start + len));
                 hits += 1;
@@ -268,13 +277,16 @@ mod tests {
     #[test]
     fn another_shard_gets_only_loans_and_those_are_bounded() {
         const BYTES: [u8; 4096] = [7; _];
-        let (cache, other, start) = (TailCache::new(HERE), TailCache::new(ShardId(0)), FilePosition(0));
+        let cache = TailCache::new(HERE);
+        let other = TailCache::new(ShardId(0));
+        let start = FilePosition(0);
         let number = cache.push(None, start, BYTES.len(), BYTES.chunks(100));
         other.push(None, start, 1, [&[0][..]].into_iter());
         assert!(!other.copy(&Cached::InRing(HERE, number), start, 1, &mut BytesMut::new()));
         let borrow = || {
-            let (mut cached, mut read) = (Cached::InRing(HERE, number), BytesMut::new());
-            cache.lend([(&mut cached, start, BYTES.len() as u64)].into_iter());
+            let mut cached = Cached::InRing(HERE, number);
+            let mut read = BytesMut::new();
+            cache.lend([PlannedRead { cached: &mut cached, position: start, len: BYTES.len() }].into_iter());
             (other.copy(&cached, start, BYTES.len(), &mut read) && read[..] == BYTES).then_some(cached)
         };
         let mut loans: Vec<Cached> = std::iter::from_fn(borrow).take(10_000).collect();

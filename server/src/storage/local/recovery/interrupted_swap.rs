@@ -33,19 +33,20 @@ pub(super) async fn finish_interrupted<S: Sys>(sys: &S, directory: &Path) -> io:
     if swap.is_empty() {
         return Ok(());
     }
-    let mut span: Option<(Offset, Offset)> = None;
+    let mut span: Option<Range<Offset>> = None;
     let mut gaps = Vec::new();
     for base in swap.new_segments() {
         let scan = scan_swap(sys, directory, base).await?;
         gaps.extend(scan.last_gap().map(|gap| (base, gap)));
         let end = scan.next_offset();
-        let (first, last) = span.unwrap_or((base, end));
-        span = Some((first.min(base), last.max(end)));
+        let known = span.unwrap_or(base..end);
+        span = Some(known.start.min(base)..known.end.max(end));
     }
     let live = files.iter().filter(|file| file.stage == FileStage::Live && file.kind == SegmentFileKind::Log);
     // No cleaner copies the active segment. Kafka may split it, but those copies begin where it does.
-    if let Some(((first, end), active)) = span.zip(live.map(|file| file.base_offset).max())
-        && first < active
+    if let Some(Range { start, end }) = span
+        && let Some(active) = live.map(|file| file.base_offset).max()
+        && start < active
         && active < end
     {
         return Err(unusable_log(format!(
@@ -59,8 +60,8 @@ pub(super) async fn finish_interrupted<S: Sys>(sys: &S, directory: &Path) -> io:
     tracing::info!(directory = %directory.display(), swaps = swap.swaps.len(), "finishing an interrupted cleaning");
     // Order: each step is on the device before the next begins.
     remove_durably(sys, directory, &swap.incomplete).await?;
-    if let Some((first, end)) = span {
-        let replaced: Vec<SegmentFile> = InterruptedSwap::replaced(&files, first..end).collect();
+    if let Some(span) = span {
+        let replaced: Vec<SegmentFile> = InterruptedSwap::replaced(&files, span).collect();
         // The last segment goes last, because a repeated check needs it.
         let last = replaced.iter().filter(|file| file.kind == SegmentFileKind::Log).map(|file| file.base_offset).max();
         let (earlier, last): (Vec<_>, Vec<_>) = replaced.into_iter().partition(|file| Some(file.base_offset) < last);

@@ -26,28 +26,27 @@ use self::interrupted_swap::finish_interrupted;
 use self::producer_recovery::restore_batches;
 use self::segment_scan::{SegmentToScan, trusted_segment};
 use super::leader_epoch_file::LeaderEpochFile;
-use super::transaction_index;
-use super::transaction_index::IndexLengths;
+use super::transaction_index::{self, IndexLengths};
 use super::write::unsynced::{FileSet, left_by_crash};
 use crate::storage::disk::{SEGMENT_FILES, open_active, path_of, remove_segments_durably, sync_file, unusable_log};
 use crate::sys::{OpenMode, Sys};
 use crate::task_sync::LocalBoxFuture;
 
 /// A log that was recovered.
-pub(in crate::storage) struct RecoveredLog<S: Sys> {
-    pub(in crate::storage) recovered: Recovered,
+pub(super) struct RecoveredLog<S: Sys> {
+    pub(super) recovered: Recovered,
     /// Base offset of the active segment.
-    pub(in crate::storage) active: Offset,
+    pub(super) active: Offset,
     /// The `.log` of the active segment.
     pub(super) active_log: S::File,
     /// Producer snapshots, by the offsets that name them.
     pub(super) snapshots: BTreeSet<Offset>,
-    pub(in crate::storage) tokens: Vec<Token>,
+    pub(super) tokens: Vec<Token>,
     pub(super) transaction_indexes: IndexLengths,
     /// The leader epochs in their file. The batches may have added more.
     pub(super) epochs_in_file: LeaderEpochs,
     /// The files that may not be wholly on the device.
-    pub(in crate::storage) unsynced: FileSet,
+    pub(super) unsynced: FileSet,
 }
 
 /// Base offset of the segment that appends go to.
@@ -300,8 +299,8 @@ impl<S: Sys> Recovery<'_, S> {
                 aborted.borrow_mut().extend(self.producers.replay(header, marker).and_then(|ended| ended.aborted()));
             }
         };
-        let (has_indexes, later) =
-            (self.listing.segments[segment_index].has_indexes, &self.listing.segments[segment_index + 1..]);
+        let has_indexes = self.listing.segments[segment_index].has_indexes;
+        let later = &self.listing.segments[segment_index + 1..];
         if later.is_empty() && !has_indexes {
             // A kill may have interrupted a truncation. Order: the scan makes the indexes again, and so hides that.
             sync_file(sys, sys.open(path_of(directory, base, SegmentFileKind::Log), OpenMode::Write)).await?;
@@ -326,7 +325,8 @@ impl<S: Sys> Recovery<'_, S> {
         };
         self.is_truncated = scanned.is_truncated;
         if !self.is_truncated && self.has_gap_behind(segment_index, scanned.next_offset) {
-            let (next_offset, segments) = (scanned.next_offset.0, later.len());
+            let next_offset = scanned.next_offset.0;
+            let segments = later.len();
             if scanned.next_offset < scope.kept_to {
                 return Err(unusable_log(format!(
                     "its batches from offset {next_offset} on are missing, and were fsynced"

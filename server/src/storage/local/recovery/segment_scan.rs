@@ -23,28 +23,28 @@ use crate::storage::disk::{corruption_remedy, path_of, remove_segments_durably, 
 use crate::sys::{OpenMode, Sys};
 
 /// A segment to scan.
-pub(in crate::storage) struct SegmentToScan<'a> {
-    pub(in crate::storage) directory: &'a Path,
-    pub(in crate::storage) base: Offset,
-    pub(in crate::storage) settings: &'a LogSettings,
+pub(super) struct SegmentToScan<'a> {
+    pub(super) directory: &'a Path,
+    pub(super) base: Offset,
+    pub(super) settings: &'a LogSettings,
     /// The scan reports batches from here on.
-    pub(in crate::storage) from: Offset,
+    pub(super) from: Offset,
     /// Batches from here on must have the right checksum. `None` if the segment is trusted and scanned for its
     /// producers only.
-    pub(in crate::storage::local) checksums_from: Option<Offset>,
+    pub(super) checksums_from: Option<Offset>,
     /// Both of its index files exist.
     pub(super) has_indexes: bool,
     /// The segments behind it. If there are none, appends will go on in this one.
-    pub(in crate::storage) later: &'a [SegmentFacts],
-    pub(in crate::storage) scope: CrashScope,
+    pub(super) later: &'a [SegmentFacts],
+    pub(super) scope: CrashScope,
 }
 
 /// A segment that was scanned.
-pub(in crate::storage) struct ScannedSegment<S: Sys> {
-    pub(in crate::storage) segment: Segment,
+pub(super) struct ScannedSegment<S: Sys> {
+    pub(super) segment: Segment,
     /// Its `.log`.
-    pub(in crate::storage) log: S::File,
-    pub(in crate::storage) index: IndexBuilder,
+    pub(super) log: S::File,
+    pub(super) index: IndexBuilder,
     pub(super) next_offset: Offset,
     /// The segment was truncated, and the later ones were removed.
     pub(super) is_truncated: bool,
@@ -53,7 +53,7 @@ pub(in crate::storage) struct ScannedSegment<S: Sys> {
 impl SegmentToScan<'_> {
     /// Scans the segment, truncates a tail that a crash has torn, and repairs the index files. Returns `None` if it has
     /// removed a batch that it had reported, so that the recovery must begin again.
-    pub(in crate::storage) async fn run<S: Sys>(
+    pub(super) async fn run<S: Sys>(
         &self,
         sys: &S,
         on_batch: &mut impl FnMut(&BatchHeader, Option<EndMarker>),
@@ -115,13 +115,13 @@ impl SegmentToScan<'_> {
             self.replace_indexes(sys, &entries, index.take_unwritten()).await?;
         } else {
             let unwritten = index.take_unwritten();
-            let (offset_index, time_index) = match index_files {
+            let OpenIndexes { offsets, times } = match index_files {
                 Some(files) => files,
                 None => self.open_indexes(sys).await?,
             };
             // Order: recovery notices a time entry too many, but not one too few.
-            replace_tail(sys, &time_index, unwritten.time_position, unwritten.time_entries).await?;
-            replace_tail(sys, &offset_index, unwritten.offset_position, unwritten.offset_entries).await?;
+            replace_tail(sys, &times, unwritten.time_position, unwritten.time_entries).await?;
+            replace_tail(sys, &offsets, unwritten.offset_position, unwritten.offset_entries).await?;
         }
 
         let header = sys.read_at(&log, FilePosition(0), HEADER_BYTES).await?;
@@ -167,7 +167,7 @@ impl SegmentToScan<'_> {
     async fn read_indexes<S: Sys>(
         &self,
         sys: &S,
-        files: &(S::File, S::File),
+        files: &OpenIndexes<S>,
         file_bytes: FilePosition,
     ) -> io::Result<IndexEntries> {
         if self.scope.previous == PreviousRun::Stopped && self.later.is_empty() {
@@ -198,9 +198,11 @@ impl SegmentToScan<'_> {
     }
 
     /// Opens the offset index and the time index, and creates those that are missing.
-    async fn open_indexes<S: Sys>(&self, sys: &S) -> io::Result<(S::File, S::File)> {
+    async fn open_indexes<S: Sys>(&self, sys: &S) -> io::Result<OpenIndexes<S>> {
         let open = |kind| sys.open(path_of(self.directory, self.base, kind), OpenMode::Create);
-        Ok((open(SegmentFileKind::OffsetIndex).await?, open(SegmentFileKind::TimeIndex).await?))
+        let offsets = open(SegmentFileKind::OffsetIndex).await?;
+        let times = open(SegmentFileKind::TimeIndex).await?;
+        Ok(OpenIndexes { offsets, times })
     }
 
     /// [Refuses](unusable_log) the log if no crash explains the damage.
@@ -208,7 +210,8 @@ impl SegmentToScan<'_> {
         let path = path_of(self.directory, self.base, SegmentFileKind::Log);
         let Damage { kind, position, next_offset, .. } = damage;
         let examined = sys.read_at(log, position, damage.examined_bytes()).await?;
-        let (scope, is_last) = (self.scope, self.later.is_empty());
+        let scope = self.scope;
+        let is_last = self.later.is_empty();
         if let Some(why) = sys.spawn_blocking(move || scope.why_not_torn(&damage, is_last, &examined)).await {
             let remedy = corruption_remedy(self.settings.tiering.is_some(), position);
             return Err(unusable_log(format!(
@@ -297,6 +300,12 @@ async fn replace_tail<S: Sys>(sys: &S, file: &S::File, position: FilePosition, e
     if entries.is_empty() { Ok(()) } else { sys.write_at(file, position, vec![entries]).await }
 }
 
+/// The open index files of a segment.
+struct OpenIndexes<S: Sys> {
+    offsets: S::File,
+    times: S::File,
+}
+
 /// The entries that a scan begins with.
 #[derive(Default)]
 struct IndexEntries {
@@ -305,10 +314,10 @@ struct IndexEntries {
 }
 
 impl IndexEntries {
-    async fn read<S: Sys>(sys: &S, (offsets, times): &(S::File, S::File), count_max: usize) -> io::Result<Self> {
+    async fn read<S: Sys>(sys: &S, files: &OpenIndexes<S>, count_max: usize) -> io::Result<Self> {
         Ok(Self {
-            offsets: IndexTail::read(sys, offsets, OFFSET_ENTRY_BYTES, count_max).await?,
-            times: IndexTail::read(sys, times, TIME_ENTRY_BYTES, count_max).await?,
+            offsets: IndexTail::read(sys, &files.offsets, OFFSET_ENTRY_BYTES, count_max).await?,
+            times: IndexTail::read(sys, &files.times, TIME_ENTRY_BYTES, count_max).await?,
         })
     }
 

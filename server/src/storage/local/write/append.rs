@@ -8,8 +8,8 @@ use corelane_core::record::StampedBatch;
 
 use super::direct_io::DirectWriteError;
 use super::journaling::LogWrite;
-use crate::storage::local::LocalLog;
 use crate::storage::local::locks::Writer;
+use crate::storage::local::{LocalLog, Snapshot};
 use crate::sys::{Class, Sys};
 
 /// An append that failed.
@@ -125,10 +125,10 @@ impl<S: Sys> Writer<S> {
     /// Writes a producer snapshot and requests a sync, so that a recovery has little to read behind them.
     async fn sync_with_snapshot(&self) {
         let this = Rc::<LocalLog<S>>::clone(self);
-        let (end, snapshot) = self.take_producer_snapshot().await;
+        let Snapshot { end, contents } = self.take_producer_snapshot().await;
         self.background_snapshots.update(|count| count + 1);
         self.sys.spawn_as(Class::Background, "snapshot", async move {
-            if let Err(error) = this.store_producer_snapshot(end, snapshot).await {
+            if let Err(error) = this.store_producer_snapshot(end, contents).await {
                 tracing::warn!(partition = %this.name, %error, "producer snapshot could not be written");
             }
             this.background_snapshots.update(|count| count - 1);

@@ -85,12 +85,19 @@ impl Journaling {
 
 /// A write to the end of the active segment.
 #[derive(Clone, Copy)]
-pub(in crate::storage) struct LogWrite<'a> {
+pub(super) struct LogWrite<'a> {
     /// Where the log ended before it.
-    pub(in crate::storage) after: Offset,
-    pub(in crate::storage) position: FilePosition,
-    pub(in crate::storage) batches: &'a [StampedBatch],
-    pub(in crate::storage) bytes: usize,
+    pub(super) after: Offset,
+    pub(super) position: FilePosition,
+    pub(super) batches: &'a [StampedBatch],
+    pub(super) bytes: usize,
+}
+
+/// The journal file that may take a write, and the values for its entry.
+struct EntryPlan<S: Sys> {
+    file: Rc<JournalFile<S>>,
+    token: Token,
+    target: SyncTarget,
 }
 
 impl<S: Sys> LocalLog<S> {
@@ -178,7 +185,7 @@ impl<S: Sys> Writer<S> {
 
     /// Makes the last write an entry, or syncs it.
     pub(super) async fn persist(&self, write: LogWrite<'_>) {
-        while let Some((file, token, target)) = self.journal_for(write) {
+        while let Some(EntryPlan { file, token, target }) = self.journal_for(write) {
             let to = Destination { folder: &self.name, token, segment: target.segment(), position: write.position };
             let end = EntryEnd { token, target, appended_bytes: self.unsynced.appended_bytes() };
             let entry = PendingEntry { log: Rc::<LocalLog<S>>::clone(self), end };
@@ -193,15 +200,16 @@ impl<S: Sys> Writer<S> {
     }
 
     /// Applies the first rule.
-    fn journal_for(&self, write: LogWrite<'_>) -> Option<(Rc<JournalFile<S>>, Token, SyncTarget)> {
-        let (journaling, machine) = (&self.journaling, self.machine.borrow());
+    fn journal_for(&self, write: LogWrite<'_>) -> Option<EntryPlan<S>> {
+        let journaling = &self.journaling;
+        let machine = self.machine.borrow();
         let target = machine.sync_target()?;
         let is_eligible = write.bytes < JOURNAL_LARGE_WRITE_BYTES
             && self.state.get() == State::Serving
             && journaling.segment.get() == Some(target.segment())
             && write.after <= journaling.end.get().max(machine.durable());
         let file = self.files.disk().journal.as_ref().filter(|_| is_eligible)?.file.borrow().clone()?;
-        Some((file, journaling.token.get()?, target))
+        Some(EntryPlan { file, token: journaling.token.get()?, target })
     }
 
     #[inline(never)]
@@ -209,7 +217,8 @@ impl<S: Sys> Writer<S> {
         Box::pin(async move {
             let journaling = &self.journaling;
             self.files.disk().journal.iter().filter(|_| bytes < JOURNAL_LARGE_WRITE_BYTES).for_each(Journal::prepare);
-            let (end, segment) = (self.machine.borrow().written(), self.machine.borrow().active().base);
+            let end = self.machine.borrow().written();
+            let segment = self.machine.borrow().active().base;
             if self.machine.borrow().durable() < end {
                 self.unsynced.note_record(self.sys.recent());
             }

@@ -9,6 +9,7 @@ use corelane_core::log::names::SegmentFileKind;
 
 use crate::storage::disk::{path_of, remove_all};
 use crate::storage::local::locks::Writer;
+use crate::storage::local::open_files::RollPermits;
 use crate::sys::{OpenMode, Sys};
 
 impl<S: Sys> Writer<S> {
@@ -55,7 +56,8 @@ impl<S: Sys> Writer<S> {
             // The log is fenced or closed, and refuses the batches that wait.
             return Ok(());
         }
-        let (ended_log_permit, _roll_permit) = self.files.open_files.permit_roll(&self.sys).await;
+        let RollPermits { ended_log: ended_log_permit, roll: _roll_permit } =
+            self.files.open_files.permit_roll(&self.sys).await;
         // The truncation must be synced: once there is a next segment, a start trusts the length of this file.
         self.leave_direct_io(true).await?;
         let reserved = self.release_reserved().await?;

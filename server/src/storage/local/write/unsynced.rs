@@ -55,8 +55,7 @@ pub(in crate::storage) struct Unsynced<S: Sys> {
     /// Bytes that were appended since the log was opened, and how many of them are on the device.
     appended_bytes: Cell<u64>,
     durable_bytes: Cell<u64>,
-    /// For the sync in flight: the value of `appended_bytes` that it covers, and when its oldest record was written.
-    syncing: Cell<(u64, Option<Monotonic>)>,
+    syncing: Cell<SyncInFlight>,
     /// Logs of segments that have ended.
     ended_logs: RefCell<BTreeMap<Offset, EndedLog<S>>>,
     /// All other files.
@@ -66,6 +65,15 @@ pub(in crate::storage) struct Unsynced<S: Sys> {
     syncing_limit: Cell<Option<Offset>>,
     /// The directory has names that are not on the device.
     has_new_names: Cell<bool>,
+}
+
+/// The records that the sync in flight covers. The default stands for no sync.
+#[derive(Clone, Copy, Default)]
+struct SyncInFlight {
+    /// The count of appended bytes when it began.
+    appended_bytes: u64,
+    /// When its oldest record was written.
+    since: Option<Monotonic>,
 }
 
 impl<S: Sys> Unsynced<S> {
@@ -155,7 +163,7 @@ impl<S: Sys> Unsynced<S> {
 
     /// Begins a sync of the segments from `first` to `last`. Returns their logs.
     pub(super) fn begin_sync(&self, first: Offset, last: Offset, files: &LogFiles<S>) -> Vec<S::File> {
-        self.syncing.set((self.appended_bytes.get(), self.since.take()));
+        self.syncing.set(SyncInFlight { appended_bytes: self.appended_bytes.get(), since: self.since.take() });
         let ended = self.ended_logs.borrow();
         let last_log = if ended.contains_key(&last) { None } else { files.log(last) };
         let ended = ended.range(first..).filter(|(base, _)| **base <= last);
@@ -164,8 +172,7 @@ impl<S: Sys> Unsynced<S> {
 
     /// Notes that the sync in flight has succeeded.
     pub(super) fn end_sync(&self) {
-        let (bytes, _) = self.syncing.take();
-        self.note_on_device(bytes);
+        self.note_on_device(self.syncing.take().appended_bytes);
     }
 
     pub(super) fn appended_bytes(&self) -> u64 {
@@ -179,8 +186,7 @@ impl<S: Sys> Unsynced<S> {
 
     /// The amount and age of the data that a loss of power would lose.
     pub(in crate::storage::local) fn report(&self, now: Monotonic) -> UnsyncedReport {
-        let (_, syncing_since) = self.syncing.get();
-        let since = syncing_since.or(self.since.get());
+        let since = self.syncing.get().since.or(self.since.get());
         UnsyncedReport {
             bytes: self.appended_bytes.get() - self.durable_bytes.get(),
             age_ms: since.map_or(0, |since| now.since_ns(since) / 1_000_000),
