@@ -203,22 +203,6 @@ impl Checkpoints {
     }
 }
 
-async fn read<S: Sys>(sys: &S, root: &Path, name: &str) -> io::Result<OffsetCheckpoint> {
-    let Some(bytes) = sys.read_file(root.join(name)).await? else { return Ok(OffsetCheckpoint::default()) };
-    let parsed = sys.spawn_blocking(move || {
-        let text = std::str::from_utf8(&bytes).map_err(|error| error.to_string())?;
-        OffsetCheckpoint::parse(text).map_err(|error| error.to_string())
-    });
-    Ok(parsed.await.unwrap_or_else(|error| {
-        tracing::warn!(file = name, %error, "checkpoint is corrupt and not used");
-        OffsetCheckpoint::default()
-    }))
-}
-
-async fn replace<S: Sys>(sys: &S, path: &Path, contents: Bytes) -> io::Result<()> {
-    Reserve::beside(sys, path, Priority::Partition).replace_file(path, contents).await
-}
-
 /// The files that one write replaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckpointScope {
@@ -287,4 +271,20 @@ pub(crate) async fn lower<S: Sys>(sys: &S, root: &Path, ends: &[(LogName, Offset
     }
     // An earlier try may have replaced a file, and failed before its name was on the device.
     sys.sync_directory(root.to_owned()).await
+}
+
+async fn read<S: Sys>(sys: &S, root: &Path, name: &str) -> io::Result<OffsetCheckpoint> {
+    let Some(bytes) = sys.read_file(root.join(name)).await? else { return Ok(OffsetCheckpoint::default()) };
+    let parsed = sys.spawn_blocking(move || {
+        let text = std::str::from_utf8(&bytes).map_err(|error| error.to_string())?;
+        OffsetCheckpoint::parse(text).map_err(|error| error.to_string())
+    });
+    Ok(parsed.await.unwrap_or_else(|error| {
+        tracing::warn!(file = name, %error, "checkpoint is corrupt and not used");
+        OffsetCheckpoint::default()
+    }))
+}
+
+async fn replace<S: Sys>(sys: &S, path: &Path, contents: Bytes) -> io::Result<()> {
+    Reserve::beside(sys, path, Priority::Partition).replace_file(path, contents).await
 }

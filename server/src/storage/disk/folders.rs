@@ -65,16 +65,6 @@ pub(crate) async fn has_log<S: Sys>(sys: &S, directory: &Path, key: PartitionKey
     Ok(files.any(|file| file.kind == SegmentFileKind::Log) && !is_of_other_topic(sys, directory, key).await?)
 }
 
-async fn is_of_other_topic<S: Sys>(sys: &S, directory: &Path, key: PartitionKey) -> io::Result<bool> {
-    let metadata = sys.read_file(directory.join(PARTITION_METADATA)).await?.unwrap_or_default();
-    Ok(PartitionMetadata::parse(&String::from_utf8_lossy(&metadata)).is_ok_and(|found| found.topic_id != key.topic))
-}
-
-/// Makes the name of a renamed directory unique.
-pub(super) fn unique<S: Sys>(sys: &S) -> String {
-    format!("{:016x}{:016x}", sys.random(), sys.random())
-}
-
 /// The stage of a directory that has lost its partition, from a unique id. A start removes only a deleted one.
 pub(crate) type Fate = fn(String) -> DirectoryStage;
 
@@ -140,4 +130,14 @@ pub(crate) async fn remove_tree<S: Sys>(sys: &S, directory: PathBuf) -> io::Resu
     let files = sys.list(directory.clone()).await?;
     remove_all(sys, files.into_iter().map(|entry| directory.join(entry.name))).await?;
     sys.remove_directory(directory).await
+}
+
+/// Makes the name of a renamed directory unique.
+pub(super) fn unique<S: Sys>(sys: &S) -> String {
+    format!("{:016x}{:016x}", sys.random(), sys.random())
+}
+
+async fn is_of_other_topic<S: Sys>(sys: &S, directory: &Path, key: PartitionKey) -> io::Result<bool> {
+    let metadata = sys.read_file(directory.join(PARTITION_METADATA)).await?.unwrap_or_default();
+    Ok(PartitionMetadata::parse(&String::from_utf8_lossy(&metadata)).is_ok_and(|found| found.topic_id != key.topic))
 }

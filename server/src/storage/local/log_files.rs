@@ -14,32 +14,6 @@ use super::open_files::OpenFiles;
 use crate::storage::disk::{Disk, Priority, Reserve, path_of};
 use crate::sys::{OpenMode, Sys};
 
-/// Open files of one segment.
-struct SegmentFiles<S: Sys> {
-    log: Option<S::File>,
-    offset_index: Option<S::File>,
-    time_index: Option<S::File>,
-}
-
-impl<S: Sys> SegmentFiles<S> {
-    fn of_log(log: S::File) -> Self {
-        Self { log: Some(log), offset_index: None, time_index: None }
-    }
-
-    fn slot(&mut self, kind: SegmentFileKind) -> &mut Option<S::File> {
-        match kind {
-            SegmentFileKind::OffsetIndex => &mut self.offset_index,
-            SegmentFileKind::TimeIndex => &mut self.time_index,
-            _ => &mut self.log,
-        }
-    }
-
-    fn close_indexes(&mut self) {
-        self.offset_index = None;
-        self.time_index = None;
-    }
-}
-
 /// Open files of a log's segments, by base offset. The last segment is the active one, whose `.log` is always open.
 pub(in crate::storage) struct LogFiles<S: Sys> {
     sys: S,
@@ -52,11 +26,6 @@ pub(in crate::storage) struct LogFiles<S: Sys> {
     segments: RefCell<BTreeMap<Offset, SegmentFiles<S>>>,
     /// Kept outside the map too, because each append and most reads need it.
     active: RefCell<ActiveSegment<S>>,
-}
-
-struct ActiveSegment<S: Sys> {
-    base: Offset,
-    log: S::File,
 }
 
 impl<S: Sys> LogFiles<S> {
@@ -201,5 +170,36 @@ impl<S: Sys> LogFiles<S> {
         F: Future<Output = io::Result<T>>,
     {
         self.open_files.retry(&self.sys, operation).await
+    }
+}
+
+struct ActiveSegment<S: Sys> {
+    base: Offset,
+    log: S::File,
+}
+
+/// Open files of one segment.
+struct SegmentFiles<S: Sys> {
+    log: Option<S::File>,
+    offset_index: Option<S::File>,
+    time_index: Option<S::File>,
+}
+
+impl<S: Sys> SegmentFiles<S> {
+    fn of_log(log: S::File) -> Self {
+        Self { log: Some(log), offset_index: None, time_index: None }
+    }
+
+    fn slot(&mut self, kind: SegmentFileKind) -> &mut Option<S::File> {
+        match kind {
+            SegmentFileKind::OffsetIndex => &mut self.offset_index,
+            SegmentFileKind::TimeIndex => &mut self.time_index,
+            _ => &mut self.log,
+        }
+    }
+
+    fn close_indexes(&mut self) {
+        self.offset_index = None;
+        self.time_index = None;
     }
 }

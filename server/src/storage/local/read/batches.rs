@@ -171,16 +171,6 @@ impl<File> BatchList<File> {
     }
 }
 
-/// Offsets are archived for their header alone, so it must at least agree with itself.
-fn is_plausible(header: &BatchHeader) -> bool {
-    let is_marker = header.attributes().is_transactional() && header.last_offset_delta() == 0;
-    let has_count = match header.record_count() {
-        0 => header.batch_bytes() == Some(HEADER_BYTES),
-        count => count > 0 && count - 1 <= header.last_offset_delta(),
-    };
-    header.is_legacy() || (has_count && (is_marker || !header.attributes().is_control()))
-}
-
 impl<S: Sys> Segments<S> {
     /// Completes an empty list with the local batches from `from` on that lie below `visible_end`.
     pub(in crate::storage) async fn list_batches(
@@ -324,4 +314,14 @@ impl<S: Sys> Segments<S> {
         }
         Ok(())
     }
+}
+
+/// Offsets are archived for their header alone, so it must at least agree with itself.
+fn is_plausible(header: &BatchHeader) -> bool {
+    let is_marker = header.attributes().is_transactional() && header.last_offset_delta() == 0;
+    let has_count = match header.record_count() {
+        0 => header.batch_bytes() == Some(HEADER_BYTES),
+        count => count > 0 && count - 1 <= header.last_offset_delta(),
+    };
+    header.is_legacy() || (has_count && (is_marker || !header.attributes().is_control()))
 }

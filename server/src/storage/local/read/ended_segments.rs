@@ -193,13 +193,6 @@ impl<S: Sys> LocalLog<S> {
     }
 }
 
-/// A crash of Kafka can leave zeros behind the entries.
-fn without_padding(local: Segment, offsets: &Bytes, times: &Bytes) -> (Bytes, Bytes) {
-    let offset_entries = OffsetIndex::new(local.base, offsets).ascending_prefix(FilePosition(local.bytes));
-    let time_entries = TimeIndex::new(local.base, times).ascending_prefix(Offset(i64::MAX));
-    (offsets.slice(..offset_entries.bytes().len()), times.slice(..time_entries.bytes().len()))
-}
-
 impl<S: Sys> Maintenance<S> {
     /// Writes the snapshot at the start of a segment, if it is missing. Once the earlier segments are gone, no other
     /// file knows the transactions that began in them.
@@ -212,4 +205,11 @@ impl<S: Sys> Maintenance<S> {
         }
         Ok(())
     }
+}
+
+/// A crash of Kafka can leave zeros behind the entries.
+fn without_padding(local: Segment, offsets: &Bytes, times: &Bytes) -> (Bytes, Bytes) {
+    let offset_entries = OffsetIndex::new(local.base, offsets).ascending_prefix(FilePosition(local.bytes));
+    let time_entries = TimeIndex::new(local.base, times).ascending_prefix(Offset(i64::MAX));
+    (offsets.slice(..offset_entries.bytes().len()), times.slice(..time_entries.bytes().len()))
 }

@@ -25,6 +25,13 @@ use super::tail_cache::{Cached, TailCache, WriteNumber};
 use crate::storage::local::LocalLog;
 use crate::sys::Sys;
 
+pub(in crate::storage) struct Tail {
+    pub(in crate::storage) cache: Rc<TailCache>,
+    run: Cell<Option<Run>>,
+    /// Bytes that are still cached without another read. After those, the last reader would be served from the file.
+    credit_bytes: Cell<u64>,
+}
+
 /// Consecutive writes at the end of a segment.
 #[derive(Clone, Copy)]
 struct Run {
@@ -32,13 +39,6 @@ struct Run {
     start: FilePosition,
     end: FilePosition,
     newest: WriteNumber,
-}
-
-pub(in crate::storage) struct Tail {
-    pub(in crate::storage) cache: Rc<TailCache>,
-    run: Cell<Option<Run>>,
-    /// Bytes that are still cached without another read. After those, the last reader would be served from the file.
-    credit_bytes: Cell<u64>,
 }
 
 impl Tail {

@@ -18,11 +18,11 @@ use corelane_core::limits::{
     NOTICE_RECORD_BYTES_MAX, TAIL_CACHE_BYTES, TAIL_CACHE_WRITES, TAIL_LENT_BYTES_MAX, TAIL_READ_WRITES_MAX,
 };
 
-/// One read for which [`TailCache::lend`] may copy bytes.
-pub(super) struct PlannedRead<'a> {
-    pub(super) cached: &'a mut Cached,
-    pub(super) position: FilePosition,
-    pub(super) len: usize,
+/// The cache of one shard.
+pub(crate) struct TailCache {
+    shard: ShardId,
+    ring: RefCell<Ring>,
+    lent_bytes: Arc<AtomicUsize>,
 }
 
 /// The sequence number of a write in one cache.
@@ -39,50 +39,11 @@ pub(in crate::storage) enum Cached {
     Lent(Bytes),
 }
 
-struct Write {
-    /// Counts on when the ring wraps.
-    ring_position: u64,
-    file_position: FilePosition,
-    len: u32,
-    /// The distance to the write that ends where this one begins; 0 if there is none.
-    previous: u32,
-}
-
-struct Ring {
-    capacity: usize,
-    /// Grows up to `capacity`.
-    bytes: Vec<u8>,
-    end: u64,
-    /// The writes that are intact, the oldest first.
-    writes: VecDeque<Write>,
-    first_number: u64,
-    /// Reused by each read.
-    parts: Vec<Range<usize>>,
-}
-
-/// The cache of one shard.
-pub(crate) struct TailCache {
-    shard: ShardId,
-    ring: RefCell<Ring>,
-    lent_bytes: Arc<AtomicUsize>,
-}
-
-/// Counts as lent until its last slice is dropped.
-struct Loan {
-    bytes: BytesMut,
-    lent_bytes: Arc<AtomicUsize>,
-}
-
-impl AsRef<[u8]> for Loan {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
-impl Drop for Loan {
-    fn drop(&mut self) {
-        self.lent_bytes.fetch_sub(self.bytes.capacity(), Ordering::Relaxed);
-    }
+/// One read for which [`TailCache::lend`] may copy bytes.
+pub(super) struct PlannedRead<'a> {
+    pub(super) cached: &'a mut Cached,
+    pub(super) position: FilePosition,
+    pub(super) len: usize,
 }
 
 impl TailCache {
@@ -173,6 +134,27 @@ impl TailCache {
     }
 }
 
+struct Ring {
+    capacity: usize,
+    /// Grows up to `capacity`.
+    bytes: Vec<u8>,
+    end: u64,
+    /// The writes that are intact, the oldest first.
+    writes: VecDeque<Write>,
+    first_number: u64,
+    /// Reused by each read.
+    parts: Vec<Range<usize>>,
+}
+
+struct Write {
+    /// Counts on when the ring wraps.
+    ring_position: u64,
+    file_position: FilePosition,
+    len: u32,
+    /// The distance to the write that ends where this one begins; 0 if there is none.
+    previous: u32,
+}
+
 impl Ring {
     fn index(&self, ring_position: u64) -> usize {
         ring_position as usize & (self.capacity - 1)
@@ -223,6 +205,24 @@ impl Ring {
             number -= u64::from(write.previous);
         }
         None
+    }
+}
+
+/// Counts as lent until its last slice is dropped.
+struct Loan {
+    bytes: BytesMut,
+    lent_bytes: Arc<AtomicUsize>,
+}
+
+impl AsRef<[u8]> for Loan {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Drop for Loan {
+    fn drop(&mut self) {
+        self.lent_bytes.fetch_sub(self.bytes.capacity(), Ordering::Relaxed);
     }
 }
 

@@ -49,9 +49,120 @@ pub(super) struct RecoveredLog<S: Sys> {
     pub(super) unsynced: FileSet,
 }
 
-/// Base offset of the segment that appends go to.
-fn active_segment(recovered: &Recovered) -> Offset {
-    recovered.segments.last().map_or(Offset(0), |segment| segment.base)
+/// Recovers a log.
+///
+/// # Errors
+/// The disk fails, or the log is [refused](unusable_log) for damage outside `scope`.
+#[inline(never)]
+pub(super) fn recover<'a, S: Sys>(
+    sys: &'a S,
+    directory: &'a Path,
+    settings: &'a LogSettings,
+    mut scope: CrashScope,
+) -> LocalBoxFuture<'a, io::Result<RecoveredLog<S>>> {
+    Box::pin(async move {
+        loop {
+            let Some(log) = recover_once(sys, directory, settings, scope).await? else {
+                // The removed batch has confirmed the offsets of the one before it.
+                scope = scope.with_gaps(Gaps::Possible);
+                continue;
+            };
+            // A producer snapshot beyond the end knows of batches and markers that are gone, as after a manual
+            // truncation. It has been removed now, so the next round begins at an earlier one.
+            if log.recovered.producers.known_to() <= log.recovered.log_end {
+                return Ok(log);
+            }
+        }
+    })
+}
+
+/// Writes everything that may be unsynced once more, so that the next sync writes it to the device.
+///
+/// Where a sync of the last run failed, the page cache has bytes that the device never got and that the kernel counts
+/// as clean. A sync alone would succeed without them. That is also possible after a loss of power: an earlier start on
+/// this boot may have failed before it had recovered everything.
+pub(super) async fn rewrite_unsynced<S: Sys>(
+    sys: &S,
+    directory: &Path,
+    recovered: &Recovered,
+    unsynced: &FileSet,
+) -> io::Result<()> {
+    let active = active_segment(recovered);
+    let first = recovered.segments.iter().map(|segment| segment.base).rfind(|base| *base <= recovered.durable);
+    for (base, kind) in unsynced.iter().copied() {
+        let from = match kind {
+            SegmentFileKind::Log if base == active => recovered.index.offsets().walk_start(recovered.durable),
+            // Its records end at the recovery point.
+            SegmentFileKind::Log if Some(base) < first => continue,
+            _ => FilePosition(0),
+        };
+        rewrite(sys, path_of(directory, base, kind), from).await?;
+    }
+    Ok(())
+}
+
+async fn rewrite<S: Sys>(sys: &S, path: PathBuf, from: FilePosition) -> io::Result<()> {
+    let file = sys.open(path, OpenMode::Write).await?;
+    let mut position = from;
+    loop {
+        let chunk = sys.read_at(&file, position, RECOVERY_CHUNK_BYTES).await?;
+        if chunk.is_empty() {
+            return Ok(());
+        }
+        let end = position.plus(chunk.len() as u64);
+        sys.write_at(&file, position, vec![chunk]).await?;
+        position = end;
+        sys.pace().await;
+    }
+}
+
+/// Returns `None` if it has removed a batch with a raised offset, which its state knows of.
+async fn recover_once<S: Sys>(
+    sys: &S,
+    directory: &Path,
+    settings: &LogSettings,
+    scope: CrashScope,
+) -> io::Result<Option<RecoveredLog<S>>> {
+    let mut listing = list(sys, directory).await?;
+    let epochs_in_file = LeaderEpochFile::read(sys, directory).await?;
+    let (plan, mut producers) = plan(sys, directory, scope, &mut listing).await?;
+    producers.set_limit(settings.producers_max);
+    producers.expect_history(Offset(i64::MAX), sys.wall());
+    let starts = epochs_in_file.entries().first().zip(listing.segments.first());
+    let has_remote_records =
+        settings.tiering.is_some() && starts.is_some_and(|(epoch, segment)| epoch.start_offset < segment.base_offset);
+    let lacks_remote_producers = has_remote_records && plan.producer_snapshot.is_none();
+    if lacks_remote_producers {
+        tracing::warn!(directory = %directory.display(),
+            "a tiered log has no usable producer snapshot, so it forgets the producers and open transactions of its remote records");
+    }
+    let mut recovery = Recovery {
+        sys,
+        directory,
+        settings,
+        scope,
+        replay_from: plan.producer_snapshot.unwrap_or(Offset(0)),
+        lacks_remote_producers,
+        listing,
+        epochs: epochs_in_file.clone(),
+        epochs_in_file,
+        producers,
+        segments: Vec::with_capacity(plan.segments.len().max(1)),
+        transaction_indexes: IndexLengths::new(),
+        last: None,
+        is_truncated: false,
+        is_outdated: false,
+    };
+    for (segment_index, plan) in plan.segments.iter().enumerate() {
+        recovery.segment(segment_index, plan).await?;
+        if recovery.is_outdated {
+            return Ok(None);
+        }
+        if recovery.is_truncated {
+            break;
+        }
+    }
+    recovery.finish().await.map(Some)
 }
 
 /// The files in a partition's directory.
@@ -103,82 +214,6 @@ async fn list<S: Sys>(sys: &S, directory: &Path) -> io::Result<Listing> {
         has_indexes: kinds.contains(&SegmentFileKind::OffsetIndex) && kinds.contains(&SegmentFileKind::TimeIndex),
     });
     Ok(Listing { segments: facts.collect(), with_transaction_index, snapshots, tokens })
-}
-
-/// Recovers a log.
-///
-/// # Errors
-/// The disk fails, or the log is [refused](unusable_log) for damage outside `scope`.
-#[inline(never)]
-pub(super) fn recover<'a, S: Sys>(
-    sys: &'a S,
-    directory: &'a Path,
-    settings: &'a LogSettings,
-    mut scope: CrashScope,
-) -> LocalBoxFuture<'a, io::Result<RecoveredLog<S>>> {
-    Box::pin(async move {
-        loop {
-            let Some(log) = recover_once(sys, directory, settings, scope).await? else {
-                // The removed batch has confirmed the offsets of the one before it.
-                scope = scope.with_gaps(Gaps::Possible);
-                continue;
-            };
-            // A producer snapshot beyond the end knows of batches and markers that are gone, as after a manual
-            // truncation. It has been removed now, so the next round begins at an earlier one.
-            if log.recovered.producers.known_to() <= log.recovered.log_end {
-                return Ok(log);
-            }
-        }
-    })
-}
-
-/// Returns `None` if it has removed a batch with a raised offset, which its state knows of.
-async fn recover_once<S: Sys>(
-    sys: &S,
-    directory: &Path,
-    settings: &LogSettings,
-    scope: CrashScope,
-) -> io::Result<Option<RecoveredLog<S>>> {
-    let mut listing = list(sys, directory).await?;
-    let epochs_in_file = LeaderEpochFile::read(sys, directory).await?;
-    let (plan, mut producers) = plan(sys, directory, scope, &mut listing).await?;
-    producers.set_limit(settings.producers_max);
-    producers.expect_history(Offset(i64::MAX), sys.wall());
-    let starts = epochs_in_file.entries().first().zip(listing.segments.first());
-    let has_remote_records =
-        settings.tiering.is_some() && starts.is_some_and(|(epoch, segment)| epoch.start_offset < segment.base_offset);
-    let lacks_remote_producers = has_remote_records && plan.producer_snapshot.is_none();
-    if lacks_remote_producers {
-        tracing::warn!(directory = %directory.display(),
-            "a tiered log has no usable producer snapshot, so it forgets the producers and open transactions of its remote records");
-    }
-    let mut recovery = Recovery {
-        sys,
-        directory,
-        settings,
-        scope,
-        replay_from: plan.producer_snapshot.unwrap_or(Offset(0)),
-        lacks_remote_producers,
-        listing,
-        epochs: epochs_in_file.clone(),
-        epochs_in_file,
-        producers,
-        segments: Vec::with_capacity(plan.segments.len().max(1)),
-        transaction_indexes: IndexLengths::new(),
-        last: None,
-        is_truncated: false,
-        is_outdated: false,
-    };
-    for (segment_index, plan) in plan.segments.iter().enumerate() {
-        recovery.segment(segment_index, plan).await?;
-        if recovery.is_outdated {
-            return Ok(None);
-        }
-        if recovery.is_truncated {
-            break;
-        }
-    }
-    recovery.finish().await.map(Some)
 }
 
 /// Plans the recovery from the newest producer snapshot that can be read. Removes those that are damaged.
@@ -421,42 +456,7 @@ fn all_files(segments: &[Segment], with_transaction_index: &BTreeSet<Offset>, sn
         .collect_set()
 }
 
-/// Writes everything that may be unsynced once more, so that the next sync writes it to the device.
-///
-/// Where a sync of the last run failed, the page cache has bytes that the device never got and that the kernel counts
-/// as clean. A sync alone would succeed without them. That is also possible after a loss of power: an earlier start on
-/// this boot may have failed before it had recovered everything.
-pub(super) async fn rewrite_unsynced<S: Sys>(
-    sys: &S,
-    directory: &Path,
-    recovered: &Recovered,
-    unsynced: &FileSet,
-) -> io::Result<()> {
-    let active = active_segment(recovered);
-    let first = recovered.segments.iter().map(|segment| segment.base).rfind(|base| *base <= recovered.durable);
-    for (base, kind) in unsynced.iter().copied() {
-        let from = match kind {
-            SegmentFileKind::Log if base == active => recovered.index.offsets().walk_start(recovered.durable),
-            // Its records end at the recovery point.
-            SegmentFileKind::Log if Some(base) < first => continue,
-            _ => FilePosition(0),
-        };
-        rewrite(sys, path_of(directory, base, kind), from).await?;
-    }
-    Ok(())
-}
-
-async fn rewrite<S: Sys>(sys: &S, path: PathBuf, from: FilePosition) -> io::Result<()> {
-    let file = sys.open(path, OpenMode::Write).await?;
-    let mut position = from;
-    loop {
-        let chunk = sys.read_at(&file, position, RECOVERY_CHUNK_BYTES).await?;
-        if chunk.is_empty() {
-            return Ok(());
-        }
-        let end = position.plus(chunk.len() as u64);
-        sys.write_at(&file, position, vec![chunk]).await?;
-        position = end;
-        sys.pace().await;
-    }
+/// Base offset of the segment that appends go to.
+fn active_segment(recovered: &Recovered) -> Offset {
+    recovered.segments.last().map_or(Offset(0), |segment| segment.base)
 }

@@ -60,105 +60,12 @@ impl<S: Sys> DirectIo<S> {
     }
 }
 
-/// The active segment's file, open for direct I/O.
-struct DirectFile<S: Sys> {
-    sys: S,
-    file: S::File,
-    tail: RefCell<BlockTail>,
-    /// Below this position the file's blocks are on the device, with the log's bytes or with zeros.
-    ready: Cell<FilePosition>,
-    /// A task writes zeros.
-    is_zeroing: Cell<bool>,
-    /// The error that ended the last such task.
-    error: RefCell<Option<io::Error>>,
-    /// Raised when such a task has ended.
-    zeroed: Signal,
-}
-
 /// An append that failed.
 pub(in crate::storage) enum DirectWriteError {
     /// The log is as before.
     Before(io::Error),
     /// Any part of the log's last block may have been overwritten.
     Within(io::Error),
-}
-
-/// How many zeros a segment of that length should have ahead.
-fn ahead_bytes(end: FilePosition) -> u64 {
-    end.0.clamp(ZEROED_AHEAD_BYTES_MIN, ZEROED_AHEAD_BYTES_MAX)
-}
-
-impl<S: Sys> DirectFile<S> {
-    /// Writes slices at `position`, the end of the log.
-    async fn append(
-        self: &Rc<Self>,
-        position: FilePosition,
-        slices: &[Bytes],
-        segment_bytes: u64,
-    ) -> Result<(), DirectWriteError> {
-        let bytes: usize = slices.iter().map(Bytes::len).sum();
-        let needed = block_end(position.plus(bytes as u64));
-        self.make_ready(needed, segment_bytes).await.map_err(DirectWriteError::Before)?;
-        let (at, blocks) = {
-            let mut tail = self.tail.borrow_mut();
-            assert_eq!(tail.end(), position, "nothing else has written to the log");
-            tail.append(slices)
-        };
-        self.sys.write_blocks(&self.file, at, blocks).await.map_err(DirectWriteError::Within)?;
-        let end = self.tail.borrow().end();
-        if self.ready.get().0 - end.0 < ahead_bytes(end) / 2 {
-            self.zero_ahead(self.ready.get(), segment_bytes);
-        }
-        Ok(())
-    }
-
-    /// Waits until the blocks up to `end` are on the device.
-    async fn make_ready(self: &Rc<Self>, end: FilePosition, segment_bytes: u64) -> io::Result<()> {
-        while self.ready.get() < end {
-            // Order: a task that need not wait ends before `zero_ahead` returns, so its signal is subscribed to first.
-            let zeroed = self.zeroed.next();
-            self.zero_ahead(end, segment_bytes);
-            zeroed.await;
-            let error = self.error.take();
-            if self.ready.get() < end
-                && let Some(error) = error
-            {
-                return Err(error);
-            }
-        }
-        Ok(())
-    }
-
-    /// Starts a task that writes zeros after the ready blocks, at least up to `needed`.
-    fn zero_ahead(self: &Rc<Self>, needed: FilePosition, segment_bytes: u64) {
-        let log_end = self.tail.borrow().end();
-        let wanted = block_end(log_end.plus(ahead_bytes(log_end)).min(FilePosition(segment_bytes)));
-        let end = wanted.max(needed);
-        if end <= self.ready.get() || self.is_zeroing.replace(true) {
-            return;
-        }
-        self.error.take();
-        let this = Rc::clone(self);
-        self.sys.spawn_as(Class::Light, "zeros ahead", async move {
-            // The first block keeps the log's bytes.
-            let mut at = block_end(this.tail.borrow().end()).max(this.ready.get());
-            this.ready.set(at);
-            while at < end {
-                // Write the needed part first: an append waits for it, and a nearly full disk may have no space for
-                // more.
-                let next = if at < needed { needed } else { end };
-                let bytes = (next.0 - at.0).min(ZEROED_BYTES);
-                if let Err(error) = this.sys.write_blocks(&this.file, at, zeros(bytes)).await {
-                    *this.error.borrow_mut() = Some(error);
-                    break;
-                }
-                at = at.plus(bytes);
-                this.ready.set(at);
-            }
-            this.is_zeroing.set(false);
-            this.zeroed.raise();
-        });
-    }
 }
 
 impl<S: Sys> Writer<S> {
@@ -247,4 +154,97 @@ impl<S: Sys> Writer<S> {
         self.sys.truncate(&log, bytes).await?;
         if is_durable { self.sys.sync_data(&log).await } else { Ok(()) }
     }
+}
+
+/// The active segment's file, open for direct I/O.
+struct DirectFile<S: Sys> {
+    sys: S,
+    file: S::File,
+    tail: RefCell<BlockTail>,
+    /// Below this position the file's blocks are on the device, with the log's bytes or with zeros.
+    ready: Cell<FilePosition>,
+    /// A task writes zeros.
+    is_zeroing: Cell<bool>,
+    /// The error that ended the last such task.
+    error: RefCell<Option<io::Error>>,
+    /// Raised when such a task has ended.
+    zeroed: Signal,
+}
+
+impl<S: Sys> DirectFile<S> {
+    /// Writes slices at `position`, the end of the log.
+    async fn append(
+        self: &Rc<Self>,
+        position: FilePosition,
+        slices: &[Bytes],
+        segment_bytes: u64,
+    ) -> Result<(), DirectWriteError> {
+        let bytes: usize = slices.iter().map(Bytes::len).sum();
+        let needed = block_end(position.plus(bytes as u64));
+        self.make_ready(needed, segment_bytes).await.map_err(DirectWriteError::Before)?;
+        let (at, blocks) = {
+            let mut tail = self.tail.borrow_mut();
+            assert_eq!(tail.end(), position, "nothing else has written to the log");
+            tail.append(slices)
+        };
+        self.sys.write_blocks(&self.file, at, blocks).await.map_err(DirectWriteError::Within)?;
+        let end = self.tail.borrow().end();
+        if self.ready.get().0 - end.0 < ahead_bytes(end) / 2 {
+            self.zero_ahead(self.ready.get(), segment_bytes);
+        }
+        Ok(())
+    }
+
+    /// Waits until the blocks up to `end` are on the device.
+    async fn make_ready(self: &Rc<Self>, end: FilePosition, segment_bytes: u64) -> io::Result<()> {
+        while self.ready.get() < end {
+            // Order: a task that need not wait ends before `zero_ahead` returns, so its signal is subscribed to first.
+            let zeroed = self.zeroed.next();
+            self.zero_ahead(end, segment_bytes);
+            zeroed.await;
+            let error = self.error.take();
+            if self.ready.get() < end
+                && let Some(error) = error
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts a task that writes zeros after the ready blocks, at least up to `needed`.
+    fn zero_ahead(self: &Rc<Self>, needed: FilePosition, segment_bytes: u64) {
+        let log_end = self.tail.borrow().end();
+        let wanted = block_end(log_end.plus(ahead_bytes(log_end)).min(FilePosition(segment_bytes)));
+        let end = wanted.max(needed);
+        if end <= self.ready.get() || self.is_zeroing.replace(true) {
+            return;
+        }
+        self.error.take();
+        let this = Rc::clone(self);
+        self.sys.spawn_as(Class::Light, "zeros ahead", async move {
+            // The first block keeps the log's bytes.
+            let mut at = block_end(this.tail.borrow().end()).max(this.ready.get());
+            this.ready.set(at);
+            while at < end {
+                // Write the needed part first: an append waits for it, and a nearly full disk may have no space for
+                // more.
+                let next = if at < needed { needed } else { end };
+                let bytes = (next.0 - at.0).min(ZEROED_BYTES);
+                if let Err(error) = this.sys.write_blocks(&this.file, at, zeros(bytes)).await {
+                    *this.error.borrow_mut() = Some(error);
+                    break;
+                }
+                at = at.plus(bytes);
+                this.ready.set(at);
+            }
+            this.is_zeroing.set(false);
+            this.zeroed.raise();
+        });
+    }
+}
+
+/// How many zeros a segment of that length should have ahead.
+fn ahead_bytes(end: FilePosition) -> u64 {
+    end.0.clamp(ZEROED_AHEAD_BYTES_MIN, ZEROED_AHEAD_BYTES_MAX)
 }

@@ -100,56 +100,6 @@ struct EntryPlan<S: Sys> {
     target: SyncTarget,
 }
 
-impl<S: Sys> LocalLog<S> {
-    /// Ends a token whose file another program has removed. Otherwise no later entry could be replayed.
-    async fn check_token(&self) {
-        let Some(token) = self.journaling.token.get() else { return };
-        let path = self.files.directory().join(token.file().name());
-        if is_missing(&self.sys, path.clone()).await && self.journaling.token.get() == Some(token) {
-            tracing::warn!(path = %path.display(),
-                "another program has removed this file; leave such files alone, because the journal needs them");
-            self.journaling.end_token();
-        }
-    }
-
-    /// Syncs the records of all entries so far. False if the journal must keep them.
-    async fn sync_entries(self: &Rc<Self>) -> bool {
-        self.sync_below(self.journaling.end.get()).await || self.machine.borrow().durable() >= self.journaling.end.get()
-    }
-
-    /// Applies the second rule while appends go on: for a cleaning, and before the journal is removed.
-    ///
-    /// # Errors
-    /// Entries may still be replayed.
-    pub(in crate::storage) async fn revoke_entries(self: &Rc<Self>) -> io::Result<()> {
-        let tokens = self.journaling.token_files.borrow().clone();
-        self.journaling.end_token();
-        if !self.sync_entries().await {
-            return Err(self.cannot_sync());
-        }
-        self.remove_tokens(&tokens).await
-    }
-
-    async fn remove_tokens(&self, tokens: &[Token]) -> io::Result<()> {
-        self.files.retry_opening(|| remove_tokens(&self.sys, self.files.directory(), tokens)).await?;
-        self.journaling.token_files.borrow_mut().retain(|token| !tokens.contains(token));
-        Ok(())
-    }
-}
-
-/// Removes the files of tokens from a partition's folder, and syncs that.
-pub(in crate::storage::local) async fn remove_tokens<S: Sys>(
-    sys: &S,
-    folder: &Path,
-    tokens: &[Token],
-) -> io::Result<()> {
-    if tokens.is_empty() {
-        return Ok(());
-    }
-    remove_all(sys, tokens.iter().map(|token| folder.join(token.file().name()))).await?;
-    sys.sync_directory(folder.to_owned()).await
-}
-
 impl<S: Sys> Writer<S> {
     /// Whether the next write goes into the page cache, and then to [`persist`](Self::persist).
     pub(super) fn chooses_journal(&self, bytes: usize) -> bool {
@@ -230,6 +180,43 @@ impl<S: Sys> Writer<S> {
     }
 }
 
+impl<S: Sys> LocalLog<S> {
+    /// Ends a token whose file another program has removed. Otherwise no later entry could be replayed.
+    async fn check_token(&self) {
+        let Some(token) = self.journaling.token.get() else { return };
+        let path = self.files.directory().join(token.file().name());
+        if is_missing(&self.sys, path.clone()).await && self.journaling.token.get() == Some(token) {
+            tracing::warn!(path = %path.display(),
+                "another program has removed this file; leave such files alone, because the journal needs them");
+            self.journaling.end_token();
+        }
+    }
+
+    /// Syncs the records of all entries so far. False if the journal must keep them.
+    async fn sync_entries(self: &Rc<Self>) -> bool {
+        self.sync_below(self.journaling.end.get()).await || self.machine.borrow().durable() >= self.journaling.end.get()
+    }
+
+    /// Applies the second rule while appends go on: for a cleaning, and before the journal is removed.
+    ///
+    /// # Errors
+    /// Entries may still be replayed.
+    pub(in crate::storage) async fn revoke_entries(self: &Rc<Self>) -> io::Result<()> {
+        let tokens = self.journaling.token_files.borrow().clone();
+        self.journaling.end_token();
+        if !self.sync_entries().await {
+            return Err(self.cannot_sync());
+        }
+        self.remove_tokens(&tokens).await
+    }
+
+    async fn remove_tokens(&self, tokens: &[Token]) -> io::Result<()> {
+        self.files.retry_opening(|| remove_tokens(&self.sys, self.files.directory(), tokens)).await?;
+        self.journaling.token_files.borrow_mut().retain(|token| !tokens.contains(token));
+        Ok(())
+    }
+}
+
 impl<S: Sys> SoleWriter<'_, S> {
     /// Applies the second rule before a truncation, a move or a clean stop.
     pub(in crate::storage) async fn revoke_entries_at_once(&self) -> io::Result<()> {
@@ -296,4 +283,17 @@ impl<S: Sys> JournaledLog<S> for LocalLog<S> {
     fn revoke(self: Rc<Self>) -> LocalBoxFuture<'static, io::Result<()>> {
         Box::pin(async move { self.revoke_entries().await })
     }
+}
+
+/// Removes the files of tokens from a partition's folder, and syncs that.
+pub(in crate::storage::local) async fn remove_tokens<S: Sys>(
+    sys: &S,
+    folder: &Path,
+    tokens: &[Token],
+) -> io::Result<()> {
+    if tokens.is_empty() {
+        return Ok(());
+    }
+    remove_all(sys, tokens.iter().map(|token| folder.join(token.file().name()))).await?;
+    sys.sync_directory(folder.to_owned()).await
 }

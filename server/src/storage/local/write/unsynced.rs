@@ -30,22 +30,6 @@ use crate::task_sync::Permit;
 /// Files of a log's directory, by the offset that names them.
 pub(in crate::storage) type FileSet = BTreeSet<(Offset, SegmentFileKind)>;
 
-/// Those of a log's `files` that a run without a clean stop may have left unsynced. After a kill they look right,
-/// from the page cache.
-pub(in crate::storage::local) fn left_by_crash(mut files: FileSet, recovery_point: Offset) -> FileSet {
-    // A recovery point at the very end of a segment may be older than the roll.
-    let first = files.iter().rfind(|(base, kind)| *kind == SegmentFileKind::Log && *base < recovery_point);
-    let first = first.map_or(Offset(0), |(base, _)| *base);
-    files.retain(|(base, _)| *base >= first);
-    files
-}
-
-/// The `.log` of a segment that has ended. It stays open until it is synced.
-struct EndedLog<S: Sys> {
-    log: S::File,
-    _permit: Permit,
-}
-
 /// The files and bytes that the next sync of a log must cover.
 pub(in crate::storage) struct Unsynced<S: Sys> {
     /// Bytes that were appended since [`add_bytes`](Self::add_bytes) last asked for a producer snapshot.
@@ -65,6 +49,12 @@ pub(in crate::storage) struct Unsynced<S: Sys> {
     syncing_limit: Cell<Option<Offset>>,
     /// The directory has names that are not on the device.
     has_new_names: Cell<bool>,
+}
+
+/// The `.log` of a segment that has ended. It stays open until it is synced.
+struct EndedLog<S: Sys> {
+    log: S::File,
+    _permit: Permit,
 }
 
 /// The records that the sync in flight covers. The default stands for no sync.
@@ -232,6 +222,16 @@ pub struct UnsyncedReport {
     pub bytes: u64,
     /// Milliseconds since the first of them was written.
     pub age_ms: u64,
+}
+
+/// Those of a log's `files` that a run without a clean stop may have left unsynced. After a kill they look right,
+/// from the page cache.
+pub(in crate::storage::local) fn left_by_crash(mut files: FileSet, recovery_point: Offset) -> FileSet {
+    // A recovery point at the very end of a segment may be older than the roll.
+    let first = files.iter().rfind(|(base, kind)| *kind == SegmentFileKind::Log && *base < recovery_point);
+    let first = first.map_or(Offset(0), |(base, _)| *base);
+    files.retain(|(base, _)| *base >= first);
+    files
 }
 
 #[cfg(test)]
