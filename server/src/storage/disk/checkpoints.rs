@@ -1,7 +1,7 @@
 //! The checkpoint files in the data directory: offsets of all partitions, in Kafka's format.
 //!
-//! Everything below the recovery point of a partition is on the device. After a reboot, a start checks everything
-//! behind it. The recovery point may lag behind what was synced, but it never runs ahead.
+//! Everything below the recovery point of a partition is on the device. After a reboot, a start checks everything above
+//! it. The recovery point may lag behind what was synced, but it never runs ahead.
 
 use std::io;
 use std::path::Path;
@@ -31,14 +31,14 @@ pub(crate) type LogName = (String, PartitionIndex);
 /// Lowers the entries of a log that lie beyond its end, on the shard that writes the files.
 pub(crate) type LowerEntries = Rc<dyn Fn(LogName, Offset) -> Pin<Box<dyn Future<Output = io::Result<()>>>>>;
 
-/// Whether a log is in use.
+/// Whether a log is open, or why it is not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Availability {
     /// It was recovered and opened.
     Open,
-    /// It could not be opened, which is tried again.
+    /// Opening it failed, and will be retried.
     Failed,
-    /// The same, because its disk is full.
+    /// Opening it failed because its disk is full, and will be retried.
     NoSpace,
     /// It was refused for its content, and stays offline until the next start.
     Refused,
@@ -46,7 +46,7 @@ pub enum Availability {
     Lost,
 }
 
-/// The offsets of one partition that the checkpoint files have.
+/// The offsets of one partition, as the checkpoint files store them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckpointOffsets {
     pub topic: String,
@@ -54,12 +54,12 @@ pub struct CheckpointOffsets {
     pub directory: DiskId,
     /// The data directory that it is about to move to, whose files list it too.
     pub next_directory: Option<DiskId>,
-    /// Everything below is on the device.
+    /// All records below this offset are synced.
     pub recovery_point: Offset,
     /// First offset of the log.
     pub log_start: Offset,
     pub high_watermark: Offset,
-    /// Everything below was compacted.
+    /// All records below this offset were compacted.
     pub cleaned_to: Option<Offset>,
     /// Bytes of its segments.
     pub bytes: u64,
@@ -68,7 +68,7 @@ pub struct CheckpointOffsets {
 }
 
 impl CheckpointOffsets {
-    /// The highest of the offsets.
+    /// The name of the partition and the highest of its offsets, as a map entry.
     pub(crate) fn highest(&self) -> (LogName, Offset) {
         let highest = self.recovery_point.max(self.log_start).max(self.high_watermark);
         ((self.topic.clone(), self.index), self.cleaned_to.map_or(highest, |cleaned| cleaned.max(highest)))
@@ -154,7 +154,7 @@ impl Checkpoints {
         scope.with_cleaned_to(self.cleaned_to(topic, index))
     }
 
-    /// Whether the files have a partition.
+    /// Whether the partition has a checkpointed recovery point.
     pub(crate) fn has(&self, topic: &str, index: PartitionIndex) -> bool {
         self.recovery_points.offsets.contains_key(&(topic.to_owned(), index))
     }
@@ -207,11 +207,11 @@ impl Checkpoints {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckpointScope {
     All,
-    /// Only that of the log starts. As with Kafka, it leaves out the logs that start with their first segment.
+    /// Only `log-start-offset-checkpoint`. As with Kafka, it leaves out the logs that start with their first segment.
     LogStarts,
 }
 
-/// The new contents of the files. Those of a large broker take many milliseconds to build.
+/// The new contents of the files. On a large broker, they take many milliseconds to build.
 pub(crate) struct CheckpointTexts {
     files: Vec<(&'static str, Bytes)>,
     has_cleaned_logs: bool,

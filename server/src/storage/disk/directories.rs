@@ -1,4 +1,4 @@
-//! The data directories of a node: which of them work, as all shards know it.
+//! The data directories of a node and their health, which all shards share.
 //!
 //! Most nodes have one; there may be one for each disk. A directory is *failing* while it takes no records.
 //! It is *offline* if the start could not use it, and is then not touched until the next start.
@@ -43,7 +43,7 @@ pub(crate) struct LogDirectory {
 pub(crate) struct DirectoryState {
     /// The number of logs in it that refuse appends.
     pub(super) failing_logs: AtomicUsize,
-    /// The number of those whose cause is neither a full nor a hanging disk.
+    /// The number of failing logs whose disk is neither full nor hanging.
     pub(super) broken_logs: AtomicUsize,
     /// The number of logs whose creation or deletion hangs.
     pub(crate) stalled_folders: AtomicUsize,
@@ -89,7 +89,7 @@ impl LogDirectory {
         self.shared.floor.is_reached()
     }
 
-    /// Whether the copies of a balance or a removal wait here, so that producers keep their room.
+    /// Whether replica copies for a rebalance or a decommission pause here, to leave the free space to producers.
     pub(crate) fn pauses_copies(&self) -> bool {
         self.is_full() || self.shared.floor.is_within(MOVE_MARGIN_BYTES)
     }
@@ -120,15 +120,15 @@ impl LogDirectory {
         self.shared.is_offline.load(Ordering::Relaxed)
     }
 
-    /// Gives the directory up for this run. None of its logs may be open.
+    /// Takes the directory offline until the next start. None of its logs may be open.
     pub(crate) fn take_offline(&self, error: &dyn fmt::Display) {
         self.shared.is_offline.store(true, Ordering::Relaxed);
         tracing::error!(path = %self.path.display(), %error,
             "this data directory is offline; repair or replace its disk, or take it out of log.dirs, and start again");
     }
 
-    /// A file system that the kernel has shut down or made read-only still reports its space, but opens no file for
-    /// writing.
+    /// Tests the file system by opening a file. One that the kernel has shut down or made read-only still reports its
+    /// space, but opens no file for writing.
     async fn probe<S: Sys>(&self, sys: &S) -> io::Result<DiskSpace> {
         match sys.open(self.path.join(RUN_FILE), OpenMode::Write).await {
             Err(error) if error.kind() != io::ErrorKind::NotFound && !lacks_descriptors(&error) => Err(error),
@@ -136,7 +136,7 @@ impl LogDirectory {
         }
     }
 
-    /// Notices a failure of the file system, or its end, also if no log writes to it.
+    /// Detects that the file system has failed or recovered, even if no log writes to it.
     pub(crate) async fn check<S: Sys>(&self, sys: &S) {
         let probed = self.probe(sys).await;
         let had_failed = self.shared.has_failed_probe.swap(probed.is_err(), Ordering::Relaxed);
@@ -156,7 +156,7 @@ impl LogDirectory {
         }
     }
 
-    /// The free part of the disk; `None` if it takes no records.
+    /// The free space as a percentage of the disk; `None` if it takes no records.
     pub(super) async fn free_percent<S: Sys>(&self, sys: &S) -> Option<u64> {
         if self.is_failing() {
             return None;
@@ -213,7 +213,7 @@ impl LogDirectories {
         &self.0
     }
 
-    /// `None` early in the start.
+    /// Returns `None` until the start has locked the directories.
     pub(crate) fn get(&self, disk: DiskId) -> Option<&LogDirectory> {
         self.0.get(disk.0)
     }

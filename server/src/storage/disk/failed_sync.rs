@@ -20,7 +20,7 @@ use crate::sys::{OpenMode, Sys};
 
 pub(crate) const NAME: &str = ".corelane_failed_fsync";
 
-/// Stands for the boot in the run file. Every release then checks the logs as after a loss of power.
+/// Replaces the boot id in the run file. Every release then checks the logs as after a loss of power.
 pub(crate) const NO_BOOT: &str = "failed-fsync";
 
 /// Creates the file in the data directory that has the folder of this log.
@@ -32,7 +32,7 @@ pub(in crate::storage) async fn note<S: Sys>(sys: &S, log_directory: &Path) {
     }
 }
 
-/// Whether the device has reported this error.
+/// Whether this is an I/O error of the device (EIO).
 pub(in crate::storage) fn is_device_error(error: &io::Error) -> bool {
     /// EIO as Linux numbers it.
     const INPUT_OUTPUT_ERROR: i32 = 5;

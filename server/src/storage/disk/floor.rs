@@ -1,8 +1,8 @@
-//! The floor of free space, below which a data directory refuses the new batches of clients.
+//! The minimum free disk space, or *floor*. Below it, a data directory refuses the new batches of clients.
 //!
 //! Each measurement of the disk sets how many bytes may follow. Appends count against that limit, so a fast producer
-//! cannot pass the floor between two measurements. A shard counts ahead in steps, and most batches only lower its
-//! own credit. Indexes and other files are not counted: the next measurement sees them.
+//! cannot pass the floor between two measurements. A shard takes credit from the shared count in steps, so most batches
+//! touch no shared counter. Indexes and other files are not counted: the next measurement sees them.
 //!
 //! | a batch below the floor | in memory | in the page cache | on the device | told |
 //! | --- | --- | --- | --- | --- |
@@ -23,7 +23,7 @@ use corelane_core::limits::{FLOOR_CREDIT_BYTES_MAX, FLOOR_CREDIT_PARTS, FLOOR_MA
 /// The floor of one data directory. All shards share it.
 #[derive(Debug, Default)]
 pub(crate) struct Floor {
-    /// 0 if there is none.
+    /// The minimum free space; 0 if there is none.
     bytes: AtomicU64,
     /// The sum of all credits that the shards have taken.
     counted_bytes: AtomicU64,
@@ -34,7 +34,7 @@ pub(crate) struct Floor {
 }
 
 impl Floor {
-    /// Whether this many more bytes would reach it.
+    /// Whether appending this many more bytes would reach the floor.
     pub(in crate::storage) fn is_within(&self, bytes: u64) -> bool {
         let left_bytes = self.limit_bytes.load(Ordering::Relaxed).saturating_sub(self.counted_bytes());
         self.is_reached() || (self.bytes() > 0 && left_bytes < bytes)
@@ -45,7 +45,7 @@ impl Floor {
         self.is_within(self.bytes())
     }
 
-    /// False in the first part of a start, when the other answers mean nothing.
+    /// Whether the disk has been measured. Until then, the results of the other methods are meaningless.
     pub(in crate::storage) fn is_measured(&self) -> bool {
         self.limit_bytes.load(Ordering::Relaxed) > 0 || self.is_reached()
     }
@@ -68,7 +68,8 @@ impl Floor {
         floor.saturating_add(floor.min(FLOOR_MARGIN_BYTES_MAX) + self.lacking_bytes.load(Ordering::Relaxed))
     }
 
-    /// Takes a measurement that began at the count `counted_bytes`. Only one task calls this.
+    /// Applies a measurement of the free space. `counted_bytes` is the count from when the measurement began. Only one
+    /// task calls this.
     pub(crate) fn measured(&self, floor_bytes: u64, usable_bytes: u64, counted_bytes: u64) {
         let room_bytes = usable_bytes.saturating_sub(floor_bytes);
         self.limit_bytes.store(counted_bytes.saturating_add(room_bytes), Ordering::Relaxed);
@@ -81,7 +82,8 @@ impl Floor {
     }
 }
 
-/// The bytes that one shard may append in one data directory before it counts again. The default has no floor.
+/// The bytes that one shard may append in one data directory before it updates the shared count. The default has no
+/// floor.
 #[derive(Default)]
 pub(crate) struct Credit {
     floor: Arc<Floor>,

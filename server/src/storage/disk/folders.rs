@@ -65,10 +65,11 @@ pub(crate) async fn has_log<S: Sys>(sys: &S, directory: &Path, key: PartitionKey
     Ok(files.any(|file| file.kind == SegmentFileKind::Log) && !is_of_other_topic(sys, directory, key).await?)
 }
 
-/// The stage of a directory that has lost its partition, from a unique id. A start removes only a deleted one.
+/// Turns a unique id into the stage, deleted or stray, of a directory whose partition is gone. A start removes only
+/// deleted directories.
 pub(crate) type Fate = fn(String) -> DirectoryStage;
 
-/// Gives the directory of a partition in `root` the name of its fate, and returns its new path.
+/// Renames the directory of a partition in `root` to the stage that `fate` gives, and returns its new path.
 pub(in crate::storage) async fn rename_as<S: Sys>(
     sys: &S,
     root: &Path,
@@ -116,7 +117,8 @@ pub(crate) async fn remove_topics<S: Sys>(sys: &S, root: &Path, removed: &BTreeS
         if PartitionMetadata::parse(&String::from_utf8_lossy(&metadata)).is_ok_and(|it| removed.contains(&it.topic_id))
         {
             let deleted = rename_as(sys, root, &folder.topic, folder.partition, DirectoryStage::Deleted).await?;
-            // Order: a folder that had its name and no topic id would pass for the log of the next such topic.
+            // Order: if a crash undid the rename, a folder without its topic id would be taken for the log of the next
+            // topic of that name.
             sys.sync_directory(root.to_owned()).await?;
             remove_tree(sys, deleted).await?;
         }
@@ -132,7 +134,7 @@ pub(crate) async fn remove_tree<S: Sys>(sys: &S, directory: PathBuf) -> io::Resu
     sys.remove_directory(directory).await
 }
 
-/// Makes the name of a renamed directory unique.
+/// A random id that makes the name of a renamed directory unique.
 pub(super) fn unique<S: Sys>(sys: &S) -> String {
     format!("{:016x}{:016x}", sys.random(), sys.random())
 }

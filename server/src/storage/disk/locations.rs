@@ -13,18 +13,19 @@ use corelane_core::replication::PartitionKey;
 use super::checkpoints::LogName;
 use super::directories::DiskId;
 
-/// The place of one log. The default is that of a new one.
+/// The location of one log. The default describes a new log.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Location {
     /// Its data directory; `None` until one is chosen.
     pub(crate) directory: Option<DiskId>,
     /// The node had the replica at its start, so an earlier run may have stored records.
     pub(crate) is_of_start: bool,
-    /// Why the log must not be opened, and the way out.
+    /// Why the log must not be opened, and the remedy.
     pub(crate) refusal: Option<String>,
 }
 
-/// All shards share it. They take the lock when a log is opened or deleted, and for DeleteRecords.
+/// The locations of all logs, which the shards share. They take the lock when a log is opened or deleted, and for
+/// DeleteRecords.
 #[derive(Debug, Default)]
 pub(crate) struct LogLocations {
     placed: Mutex<BTreeMap<PartitionKey, Location>>,
@@ -46,7 +47,7 @@ impl LogLocations {
         self.lock().remove(&key);
     }
 
-    /// Names the directory of a future log. Returns false if too many others have one.
+    /// Names the directory of a future log. Returns false if too many future logs have a preferred directory already.
     pub(crate) fn prefer(&self, name: LogName, directory: Uuid) -> bool {
         let mut preferred = self.preferred.lock().unwrap_or_else(PoisonError::into_inner);
         let fits = preferred.len() < PREFERRED_DIRECTORIES_MAX || preferred.contains_key(&name);

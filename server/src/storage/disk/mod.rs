@@ -65,7 +65,7 @@ pub(crate) struct Disk<S: Sys> {
     pub(super) journal: Option<Rc<Journal<S>>>,
     pub(super) lower_entries: LowerEntries,
     syncs: GroupCommit,
-    /// Logs that this shard has there.
+    /// The number of this shard's logs in the directory.
     logs: Cell<usize>,
     failing_logs: Cell<FailingLogs>,
 }
@@ -74,7 +74,7 @@ pub(crate) struct Disk<S: Sys> {
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct FailingLogs {
     pub(crate) all: usize,
-    /// Those whose cause is neither a full nor a hanging disk.
+    /// The failing logs whose disk is neither full nor hanging.
     pub(crate) broken: usize,
 }
 
@@ -135,12 +135,12 @@ impl<S: Sys> Disk<S> {
         self.logs.set(self.logs.get() + 1);
     }
 
-    /// Counts a log that is gone, or could not be opened.
+    /// Stops counting a log that is gone, or could not be opened.
     pub(crate) fn remove_log(&self) {
         self.logs.set(self.logs.get().saturating_sub(1));
     }
 
-    /// Tells all shards how many logs of this one take no records here.
+    /// Publishes to all shards how many of this shard's logs refuse appends in the directory.
     pub(crate) fn note_failing(&self, now: FailingLogs) {
         let before = self.failing_logs.replace(now);
         if now != before {

@@ -1,4 +1,4 @@
-//! The names of a move's folders, and their removal.
+//! Names and removes the folders that a move of a log between data directories uses.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,10 +10,10 @@ use super::reserve_file::{Priority, Reserve};
 use super::segment_files::remove_all;
 use crate::sys::Sys;
 
-/// The ids of Kafka's copies, and of other stray folders, have only hex digits.
+/// Marks a folder as ours. The ids of Kafka's copies, and of other stray folders, have only hex digits.
 const ID_PREFIX: &str = "move";
 
-/// An empty file in a copy until that is complete. Such a folder may end at any byte.
+/// An empty file that marks a copy as incomplete. The files of such a copy may end at any byte.
 pub(in crate::storage) const UNFINISHED: &str = "corelane-unfinished";
 
 /// The copy or the retired source of a move.
@@ -29,7 +29,8 @@ impl MoveFolder {
         Self { root: root.to_owned(), name: PartitionDirectory { stage, ..live } }
     }
 
-    /// The source of this copy, once it is retired. Any start would remove a `-delete` folder.
+    /// The name that the source of this copy gets when it is retired. It ends in `-stray`, because any start would
+    /// remove a `-delete` folder.
     pub(crate) fn retired_in(&self, root: &Path) -> Self {
         let stage = DirectoryStage::Stray(self.id().to_owned());
         Self { root: root.to_owned(), name: PartitionDirectory { stage, ..self.name.clone() } }
@@ -74,7 +75,7 @@ impl MoveFolder {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             renamed => renamed?,
         }
-        // Order: a part of the folder must not come back under its name.
+        // Order: a crash must not bring a partly deleted folder back under its old name.
         sys.sync_directory(self.root.clone()).await?;
         remove_tree(sys, deleted).await
     }

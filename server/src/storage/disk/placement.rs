@@ -11,8 +11,8 @@ use crate::sys::Sys;
 use crate::task_sync::all_of;
 
 /// Prefers the disks without a cordon that take records, then the `wanted` one, then the emptiest, then the one on
-/// which this shard has the fewest logs. A plan [names the wanted one](corelane_control::planner::arrivals) unless the
-/// replica fits on all.
+/// which this shard has the fewest logs. The planner [names a wanted disk](corelane_control::planner::arrivals) unless
+/// the replica fits on all of them.
 pub(in crate::storage) async fn choose_disk<S: Sys>(sys: &S, disks: &[Rc<Disk<S>>], wanted: Option<Uuid>) -> DiskId {
     let usable = Vec::from_iter(disks.iter().filter(|disk| disk.directory().has_partitions));
     if let [only] = *usable {

@@ -1,8 +1,8 @@
 //! `.corelane_reserve`: disk space for the small writes that starts, elections and deletions need.
 //!
-//! The file has allocated blocks and no content. Such a write shortens it if the disk is full, and tries again. Records
-//! of topics never do, except those of `__remote_log_metadata`. The length is the only state, so threads need no lock,
-//! and a crash may leave any length.
+//! The file has allocated blocks and no content. Such a write shortens it if the disk is full, and tries again. Appends
+//! to topics never use it, except those to `__remote_log_metadata`. The length is the only state, so threads need no
+//! lock, and a crash may leave any length.
 
 use std::io;
 use std::path::Path;
@@ -78,7 +78,7 @@ impl<'a, S: Sys> Reserve<'a, S> {
         self.write(|| self.sys.replace_file(path, contents.clone())).await
     }
 
-    /// Returns false if nothing is left for this priority.
+    /// Shortens the file by up to `bytes`. Returns false if nothing is left for this priority.
     async fn release(&self, bytes: u64) -> io::Result<bool> {
         let file = self.sys.open(self.root.join(NAME), OpenMode::Write).await?;
         let len = self.sys.len(&file)?;
@@ -90,8 +90,8 @@ impl<'a, S: Sys> Reserve<'a, S> {
     }
 }
 
-/// Gives the file its size for that many partitions, as far as there is space. With `fills_holes` it also allocates
-/// the existing part, which a sparse copy lacks.
+/// Resizes the file for this number of partitions, as far as the free space allows. With `fills_holes` it also
+/// allocates the existing part, which a sparse copy lacks.
 pub(crate) async fn refill<S: Sys>(
     sys: &S,
     root: &Path,

@@ -23,13 +23,13 @@ pub(crate) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
 pub(super) const RUN_FILE: &str = ".corelane_run";
 
-/// The second line.
+/// The line of a directory that needs no relocation.
 const RELOCATED: &str = "coordinators=kafka";
 
 /// The line of a broker of a cluster.
 const OF_CLUSTER: &str = "roles=broker";
 
-/// The choice of `corelane.append.engine=auto`.
+/// The line that makes `corelane.append.engine=auto` choose the journal.
 const JOURNAL: &str = "append.engine=journal";
 
 /// Precedes the number of other data directories.
@@ -41,7 +41,7 @@ const MOUNT: &str = "mount=";
 /// The content of the file. The default is that of a missing file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RunFile {
-    /// The boot; empty if it is not known.
+    /// The id of the machine's boot; empty if it is not known.
     pub(crate) boot_id: String,
     pub(crate) mount_id: Option<u64>,
     /// Groups and transactional ids are in the partitions that Kafka maps them to.

@@ -27,7 +27,7 @@ pub(in crate::storage) fn staged_path_of(
     directory.join(SegmentFile { base_offset, kind, stage }.name())
 }
 
-/// Opens the `.log` of the active segment, and makes those of its files that are missing.
+/// Opens the `.log` of the active segment, and creates its `.log` and indexes if they are missing.
 pub(in crate::storage) async fn open_active<S: Sys>(sys: &S, directory: &Path, base: Offset) -> io::Result<S::File> {
     let open = |kind| sys.open(path_of(directory, base, kind), OpenMode::Create);
     let log = open(SegmentFileKind::Log).await?;
@@ -54,8 +54,8 @@ pub(in crate::storage) async fn remove_segment<S: Sys>(sys: &S, directory: &Path
     remove_all(sys, SEGMENT_FILES.map(|kind| path_of(directory, base, kind))).await
 }
 
-/// Removes the last segments of a log, the newest first. They are gone from the device afterwards: new records get
-/// their offsets.
+/// Removes the last segments of a log, the newest first. The removal is synced, because new records will reuse their
+/// offsets.
 pub(in crate::storage) async fn remove_segments_durably<S: Sys>(
     sys: &S,
     directory: &Path,

@@ -1,6 +1,6 @@
 //! Notices work that waits for a disk that hangs.
 //!
-//! Intervals are counted instead of the time, so that a pause of the whole process is only one of them.
+//! It counts timer intervals instead of measuring time, so a pause of the whole process counts as only one interval.
 
 use std::pin::Pin;
 

@@ -60,7 +60,8 @@ pub(crate) fn tiered_storage() -> io::Error {
     )
 }
 
-/// The error for a tiered log without its leader epochs. It would begin with its local segments, with the same result.
+/// The error for a tiered log without its leader epochs. Such a log would start at its local segments, and the next
+/// leader would delete the remote records below them.
 pub(in crate::storage) fn lost_remote_epochs(folder: &Path) -> io::Error {
     unusable_log(format!(
         "{}: leader-epoch-checkpoint is missing or corrupt, and only that file knows the remote records of a tiered log. \

@@ -15,7 +15,7 @@ use crate::task_sync::Mutex;
 
 pub(in crate::storage) const LEADER_EPOCH_FILE: &str = "leader-epoch-checkpoint";
 
-/// The file of one partition.
+/// The `leader-epoch-checkpoint` of one partition.
 pub(crate) struct LeaderEpochFile {
     /// The contents as they were last read or written.
     contents: RefCell<LeaderEpochs>,
@@ -113,7 +113,7 @@ impl<S: Sys> Frozen<'_, S> {
         let _writing = self.leader_epoch_file.writing.lock().await;
         let mut epochs = self.machine.borrow().epochs().clone();
         epochs.truncate_to(offset);
-        // Order: while the file has such an epoch, the leader must find it in each fetch, and send no records.
+        // Order: while the file has such an epoch, each fetch must still name it, so that the leader sends no records.
         self.replace_leader_epochs(&epochs).await?;
         self.machine.change(|machine| machine.truncate_epochs(offset));
         Ok(())

@@ -8,9 +8,9 @@
 //! | segments | [`Reader`], or [`Replacer`] from a `Maintenance` | replacers, or readers | looking up records, or renaming their files |
 //!
 //! A [`Frozen`] holds all four. Each guard can only be made from the earlier ones, which fixes their order. The first
-//! two have none: a failed write holds the append lock and waits for maintenance, and retention holds maintenance and
-//! waits for a roll. So any other task takes both through `PartitionLog::exclusive`, which never waits for one while
-//! it holds the other.
+//! two locks have no fixed order: a failed write holds the append lock and waits for maintenance, and retention holds
+//! maintenance and waits for a roll. So any other task takes both through `PartitionLog::exclusive`, which never waits
+//! for one while it holds the other.
 
 use std::cell::Cell;
 use std::ops::Deref;
@@ -23,7 +23,7 @@ use crate::task_sync::{Mutex, MutexGuard, Signal};
 #[derive(Default)]
 pub(super) struct Locks {
     append: Cell<AppendLock>,
-    /// Another task waits to become the writer without a moment in between.
+    /// Another task waits for the append lock, and gets it directly from the current writer.
     has_next_writer: Cell<bool>,
     writer_ended: Signal,
     maintenance: Mutex,
@@ -65,7 +65,7 @@ pub(in crate::storage) struct Maintenance<S: Sys> {
 /// The exclusive guard of the segment lock. Readers wait for it, so it is held only for a few renames and syncs.
 pub(in crate::storage) struct Replacer<'a, S: Sys>(&'a Maintenance<S>);
 
-/// A writer beside which no sync and no maintenance runs.
+/// The guard of a writer that also excludes syncs and maintenance.
 pub(in crate::storage) struct SoleWriter<'a, S: Sys> {
     writer: &'a Writer<S>,
     maintenance: &'a Maintenance<S>,
@@ -82,7 +82,7 @@ impl<S: Sys> LocalLog<S> {
         self.locks.append.get() == AppendLock::Held
     }
 
-    /// Leaves the append lock to the write batcher. False if that was so already.
+    /// Leaves the append lock to the write batcher. Returns false if it was deferred already.
     pub(in crate::storage) fn defer_writer(&self) -> bool {
         assert!(!self.has_writer(), "only a lock that nobody holds can be deferred");
         self.locks.append.replace(AppendLock::Deferred) != AppendLock::Deferred
@@ -142,8 +142,8 @@ impl<S: Sys> LocalLog<S> {
 }
 
 impl<S: Sys> Writer<S> {
-    /// Hands the lock to the next writer if one waits, or frees it if the queue `is_drained`. Otherwise the guard
-    /// comes back.
+    /// Hands the lock to the next writer if one waits, or frees it if the queue `is_drained`. Otherwise it returns the
+    /// guard.
     pub(in crate::storage) fn release(self, is_drained: bool) -> Option<Self> {
         if !self.locks.has_next_writer.take() {
             if !is_drained {
@@ -155,7 +155,7 @@ impl<S: Sys> Writer<S> {
         None
     }
 
-    /// Waits until no sync is in flight. A request for another has no effect while the result lives.
+    /// Waits until no sync is in flight. Sync requests have no effect while the returned guard exists.
     pub(in crate::storage) async fn pause_syncs<'a>(&'a self, maintenance: &'a Maintenance<S>) -> SoleWriter<'a, S> {
         assert!(Rc::ptr_eq(self, maintenance), "both guards are of one log");
         self.sync_task.hold().await;
@@ -164,7 +164,7 @@ impl<S: Sys> Writer<S> {
 }
 
 impl<S: Sys> Maintenance<S> {
-    /// Keeps new readers out, and waits for those that are there.
+    /// Blocks new readers, and waits until the current ones have finished.
     pub(super) async fn exclude_readers(&self) -> Replacer<'_, S> {
         assert!(!self.locks.has_replacer.replace(true), "a holder of the maintenance mutex excludes readers once");
         let replacer = Replacer(self);
@@ -209,7 +209,7 @@ impl<S: Sys> Drop for SoleWriter<'_, S> {
     }
 }
 
-/// A guard can do all that the weaker one inside it can.
+/// Implements `Deref`, so that a guard has all methods of the weaker guard inside it.
 macro_rules! includes {
     ($guard:ty, $field:tt: $weaker:ty) => {
         impl<'a, S: Sys> Deref for $guard {

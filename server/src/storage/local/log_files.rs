@@ -29,7 +29,7 @@ pub(in crate::storage) struct LogFiles<S: Sys> {
 }
 
 impl<S: Sys> LogFiles<S> {
-    /// Only the `.log` of the active segment is open.
+    /// Begins with one open file: `log`, the `.log` of the segment at `active`.
     pub(super) fn new(
         sys: &S,
         disk: Rc<Disk<S>>,
@@ -67,7 +67,7 @@ impl<S: Sys> LogFiles<S> {
         self.disk.replace(disk);
     }
 
-    /// Closes everything and goes on with another file of the active segment.
+    /// Closes all files, and continues with `log` as the `.log` of the active segment.
     pub(super) fn reset(&self, active: Offset, log: S::File) {
         self.segments.borrow_mut().clear();
         self.begin_segment(active, log);
@@ -113,7 +113,8 @@ impl<S: Sys> LogFiles<S> {
     }
 
     /// Closes the files of a segment that can be opened again when they are needed: all but the active `.log`. Returns
-    /// true if the `.log` of an ended segment stays because it is in use. The next reader would open it a second time.
+    /// true if the `.log` of an ended segment stays open because it is in use. Otherwise the next reader would open it
+    /// a second time.
     pub(super) fn close_unneeded(&self, base: Offset) -> bool {
         let mut segments = self.segments.borrow_mut();
         let Some(files) = segments.get_mut(&base) else { return false };
@@ -133,7 +134,7 @@ impl<S: Sys> LogFiles<S> {
         Reserve::beside(&self.sys, self.directory(), self.priority)
     }
 
-    /// Opens a file that the caller holds itself.
+    /// Opens a file without caching it.
     pub(in crate::storage) async fn open(&self, path: PathBuf, mode: OpenMode) -> io::Result<S::File> {
         self.open_files.open(&self.sys, path, mode).await
     }

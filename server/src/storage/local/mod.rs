@@ -1,7 +1,7 @@
 //! The files of one log on its disk. [`LocalLog`] reads them and takes records to the device, under the
 //! [locks](locks). No other layer opens a segment of an open log: readers get a [`ReadHandle`] or [`StoredBatches`].
 //!
-//! A `LocalLog` knows no client, reader or replica, and reports to a [`LogObserver`]. It moves these offsets:
+//! A `LocalLog` knows no client, reader or replica, and reports to a [`LogObserver`]. It advances these offsets:
 //!
 //! | offset | records below it are |
 //! | --- | --- |
@@ -71,7 +71,7 @@ use crate::counters::latency::Stages;
 use crate::storage::state::{Machine, State};
 use crate::sys::Sys;
 
-/// The log above a [`LocalLog`].
+/// Receives the events of a [`LocalLog`]. The layer above implements it.
 pub(in crate::storage) trait LogObserver {
     /// More records are on the device. With `has_moved`, the end that this replica guarantees has risen.
     fn persisted(&self, has_moved: bool);
@@ -122,7 +122,7 @@ pub(crate) struct LocalLog<S: Sys> {
 
 impl<S: Sys> LocalLog<S> {
     /// The recovery point: everything below it is on the device, and a start trusts it. A start reads only the batches
-    /// from here on, so the point must not pass an epoch that the file lacks.
+    /// from here on, so the point must not pass an epoch that `leader-epoch-checkpoint` lacks.
     pub(super) fn recovery_point(&self) -> Offset {
         let machine = self.machine.borrow();
         let lacks_from = self.leader_epoch_file.lacks_from(machine.epochs());
@@ -152,7 +152,7 @@ impl<S: Sys> LocalLog<S> {
         self.sys.read_at(&handle.file, position, len)
     }
 
-    /// Lets go of the files that a sync would need, because none will follow.
+    /// Closes the files that were kept open for a sync, because no sync will follow.
     pub(super) fn give_up_syncs(&self) {
         self.unsynced.close_logs();
     }
@@ -162,7 +162,7 @@ impl<S: Sys> LocalLog<S> {
         self.journaling.release();
     }
 
-    /// The records that a loss of power would take.
+    /// The amount and age of the records that a loss of power would lose.
     pub(super) fn unsynced_report(&self) -> UnsyncedReport {
         self.unsynced.report(self.sys.now())
     }
@@ -187,7 +187,7 @@ impl<S: Sys> LocalLog<S> {
         self.tell(|log| log.device_failed("sync", error));
     }
 
-    /// The error for work that needs a sync, where none can follow.
+    /// The error for work that needs a sync while the log is fenced or closed.
     fn cannot_sync(&self) -> io::Error {
         let state = if self.state.get() == State::Fenced { "fenced after a failed fsync" } else { "closed" };
         io::Error::other(format!("the log of {} is {state}", self.name))

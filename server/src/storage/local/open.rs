@@ -50,11 +50,12 @@ pub(crate) struct OpenOptions<'a> {
     pub(crate) checkpoints: &'a Checkpoints,
     /// The log is only a cache of one that other nodes have, so it is truncated at any damage.
     pub(crate) is_cache: bool,
-    /// The batches below were synced, so damage among them is refused. A checkpoint may say so too.
+    /// The batches below this offset were synced, so the log is refused if one of them is damaged. The checkpointed
+    /// recovery point may have the same effect.
     pub(crate) synced_to: Option<Offset>,
     /// No other broker has a replica. At its start, a broker of a cluster does not lead such a log yet.
     pub(crate) is_sole: bool,
-    /// The log may have copied the gaps of a compacted one, even if it has no other replica now.
+    /// The log may have replicated offset gaps from a compacted leader, even if it has no other replica now.
     pub(crate) may_have_followed: bool,
 }
 
@@ -91,7 +92,7 @@ pub(in crate::storage) struct OpenedLog<S: Sys> {
 
 impl<S: Sys> Opening<'_, S> {
     /// # Errors
-    /// The disk fails, or the log is [refused](unusable_log) for its content.
+    /// The disk fails, or the log is [refused](crate::storage::disk::unusable_log) for its content.
     pub(in crate::storage) async fn run(&self) -> io::Result<OpenedLog<S>> {
         let Self { sys, disk, options: &OpenOptions { topic, key, .. }, .. } = *self;
         let name = PartitionDirectory::live(topic, key.index).name();
@@ -144,12 +145,13 @@ impl<S: Sys> Opening<'_, S> {
         }
         let mut log = log?;
         if is_unfinished_copy {
-            // Order: the next start trusts the files.
+            // Order: the files are synced before the marker is removed, because the next start then trusts them.
             sync_recovered(sys, directory, &mut log.recovered, std::mem::take(&mut log.unsynced)).await?;
             sys.remove_file(directory.join(UNFINISHED)).await?;
             sys.sync_directory(directory.to_owned()).await?;
         }
-        // The start has checked the tokens. The mark of a lost journal is left, and that loss is reported by now.
+        // The start has checked the tokens. Only the mark of a lost journal can be left, and that loss has been
+        // reported.
         remove_tokens(sys, directory, &log.tokens).await?;
         Ok(log)
     }
@@ -181,8 +183,8 @@ impl<S: Sys> Opening<'_, S> {
         // start.
         recovered.epochs.advance_to(recovered.log_start);
         if is_replica && checkpoints.previous == PreviousRun::Stopped {
-            // Replicas had not acknowledged everything when this broker stopped. The producers repeat that, perhaps to
-            // this broker.
+            // Replicas had not acknowledged everything when this broker stopped. The producers retry those batches,
+            // perhaps at this broker.
             restore_batches_of_stop(sys, directory, recovered).await?;
         }
         Ok(())
@@ -196,7 +198,8 @@ impl<S: Sys> Opening<'_, S> {
             machine.replicate_early();
         }
         if self.is_replica {
-            // Until the leader or the followers say more, only this much is known to be on other replicas.
+            // Until the leader or the followers report their offsets, only the checkpointed high watermark is known to
+            // be on other replicas.
             let known = checkpoints.high_watermark(topic, key.index);
             machine.set_replicated(known.min(machine.log_end()).max(machine.local_start()));
         }

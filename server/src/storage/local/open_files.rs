@@ -75,7 +75,7 @@ impl<S: Sys> OpenFiles<S> {
     /// Waits until one more segment may be rolled.
     pub(super) async fn permit_roll(&self, sys: &S) -> RollPermits {
         let ended_logs_max = (ENDED_LOGS_MAX / usize::from(sys.shards())).max(ENDED_LOGS_OF_A_SHARD_MIN);
-        // Order: a roll returns the second permit, only a sync returns the first.
+        // Order: the wait for `ended_log` lasts until a sync, so it must not hold a `roll` permit.
         let ended_log = self.ended_logs.acquire(ended_logs_max).await;
         let roll = self.rolls.acquire(FILES_AT_ONCE_MAX).await;
         RollPermits { ended_log, roll }
@@ -86,7 +86,7 @@ impl<S: Sys> OpenFiles<S> {
         self.syncs.acquire(FILES_AT_ONCE_MAX).await
     }
 
-    /// Waits until one more search may open files. The caller must not hold the lock of a log's segments yet.
+    /// Waits until one more search may open files. Take this permit before a [`Reader`](super::Reader).
     pub(in crate::storage) async fn permit_search(&self) -> Permit {
         self.searches.acquire(FILES_AT_ONCE_MAX).await
     }
@@ -131,7 +131,7 @@ impl<S: Sys> OpenFiles<S> {
         }
     }
 
-    /// Closes the cached files of all shards.
+    /// Closes the cached files of this shard, and notes that the other shards should close theirs.
     pub(crate) fn free_descriptors(&self) {
         self.close_unneeded();
         self.was_short.set(true);

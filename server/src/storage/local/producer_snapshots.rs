@@ -53,7 +53,7 @@ impl ProducerSnapshots {
         segments.binary_search_by_key(&older, |segment| segment.base).err().and_then(|_| offsets.take(&older))
     }
 
-    /// Forgets the oldest snapshot if it lies below `end`, and another one does not.
+    /// Forgets the oldest snapshot if it lies below `end`, provided that one at or above `end` remains.
     fn take_below(&self, end: Offset) -> Option<Offset> {
         let mut offsets = self.0.borrow_mut();
         if *offsets.first()? < end && *offsets.last()? >= end { offsets.pop_first() } else { None }
@@ -61,7 +61,7 @@ impl ProducerSnapshots {
 }
 
 impl<S: Sys> LocalLog<S> {
-    /// Writes a snapshot as of `end`, and removes those that it makes needless.
+    /// Writes a snapshot as of `end`, and removes those that it makes obsolete.
     pub(super) async fn store_producer_snapshot(&self, end: Offset, contents: Bytes) -> io::Result<()> {
         // Order: after a kill, a start reads only the batches from the last snapshot on.
         if self.has_unwritten_epoch_below(end) {
@@ -119,7 +119,7 @@ impl<S: Sys> Writer<S> {
         self.store_producer_snapshot(end, contents).await
     }
 
-    /// The log's end, and the snapshot as of it. Many producers take several turns.
+    /// Builds a snapshot as of the log's end. With many producers, it yields between steps.
     pub(super) async fn take_producer_snapshot(&self) -> Snapshot {
         let end = self.machine.borrow().log_end();
         let count = self.machine.borrow().producers().len();
@@ -130,7 +130,7 @@ impl<S: Sys> Writer<S> {
             }
             let machine = self.machine.borrow();
             if machine.producers().len() != count || machine.log_end() != end {
-                // The expiry does not wait for the append queue.
+                // Producers can expire without the append lock, so build the snapshot again in one step.
                 return Snapshot { end: machine.log_end(), contents: machine.producers().to_snapshot() };
             }
             builder.add(machine.producers(), PRODUCERS_PER_STEP_MAX);

@@ -30,7 +30,7 @@ impl<S: Sys> Writer<S> {
     pub(in crate::storage) async fn check_free_space(&self) -> io::Result<()> {
         let log = self.files.active_log();
         let end = self.truncate_to_written().await?;
-        // On ext4 a failed trial takes all free blocks, also those that the reserve file has just released.
+        // On ext4 a failed allocation takes all free blocks, also those that the reserve file has just released.
         if self.disk_is_full().await {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -55,11 +55,12 @@ impl<S: Sys> Writer<S> {
         Ok(bytes)
     }
 
-    /// Rebuilds the state from the files, in which nothing was changed above the log's end. The cleaner must not
-    /// replace files meanwhile.
+    /// Rebuilds the state from the files, in which nothing was changed above the log's end. The [`Maintenance`] guard
+    /// keeps the cleaner from replacing files meanwhile.
     ///
     /// # Errors
-    /// The disk fails, or the log must be [refused](unusable_log) for its content. The state is as before.
+    /// The disk fails, or the log must be [refused](crate::storage::disk::unusable_log) for its content. The state is
+    /// as before.
     pub(in crate::storage) async fn reload(&self, _: &Maintenance<S>) -> io::Result<()> {
         let settings = self.machine.borrow().settings().clone();
         let durable = self.machine.borrow().durable();
@@ -69,7 +70,7 @@ impl<S: Sys> Writer<S> {
         let RecoveredLog { mut recovered, active, active_log, snapshots, transaction_indexes, unsynced, .. } =
             self.files.reserve().write(read_files).await?;
         if recovered.log_end < self.journaling.end() {
-            // Their writeback has failed too. The next start replays them.
+            // The writeback of journaled records has failed too. The next start replays them from the journal.
             let error = io::Error::other("the segment has lost records that only the journal has");
             self.tell(|log| log.device_failed("recovery", &error));
             return Err(error);

@@ -129,7 +129,8 @@ impl<S: Sys> LocalLog<S> {
         (machine.written_bytes() > 0 && machine.log_start() >= machine.log_end()).then_some(all)
     }
 
-    /// Whether producers wait for free space, or a tiered log gives up segments early so that they need not.
+    /// Whether space must be freed at once: the disk is full or at its floor, or it is near the floor and the log is
+    /// tiered.
     async fn disk_needs_room(&self) -> bool {
         (self.machine.borrow().settings().tiering.is_some() && self.is_near_floor())
             || self.is_at_floor()
@@ -141,7 +142,7 @@ impl<S: Sys> LocalLog<S> {
         self.sys.disk_is_full(self.files.directory().clone()).await
     }
 
-    /// Whether less than twice the floor is free. Copied segments then go ahead of their local retention.
+    /// Whether less than twice the floor is free. Uploaded segments are then removed before their local retention ends.
     pub(crate) fn is_near_floor(&self) -> bool {
         self.lacks_space() || self.files.disk().floor().is_near()
     }

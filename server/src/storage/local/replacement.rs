@@ -19,7 +19,7 @@ pub(in crate::storage) struct CleanedSegment {
 }
 
 impl CleanedSegment {
-    /// The files that it has.
+    /// The kinds of files that the segment has.
     pub(in crate::storage) fn kinds(&self) -> Vec<SegmentFileKind> {
         let has =
             |kind: &SegmentFileKind| *kind != SegmentFileKind::TransactionIndex || self.transaction_index_bytes > 0;
@@ -45,7 +45,7 @@ impl<S: Sys> Maintenance<S> {
         if !deleted.is_empty() {
             self.sync_directory().await?;
         }
-        // A file that the cleaned segment lacks replaces none, so the old one is renamed too.
+        // Where the cleaned segment lacks a file, nothing overwrites the old one, so that is renamed too.
         let missing: Vec<SegmentFileKind> = SEGMENT_FILES.into_iter().filter(|kind| !kinds.contains(kind)).collect();
         deleted.extend(replacer.rename_to_deleted(base, &missing).await?);
         for kind in kinds.iter().copied() {

@@ -11,7 +11,7 @@ use crate::sys::Sys;
 pub(crate) struct SharedClock(Mutex<RetentionClock>);
 
 impl SharedClock {
-    /// The logs of a cluster wait for the first comparison.
+    /// In a cluster, the clock is unconfirmed until it has been compared with those of other nodes.
     pub(crate) fn new(is_cluster: bool) -> Self {
         Self(Mutex::new(if is_cluster { RetentionClock::Unconfirmed } else { RetentionClock::Own }))
     }

@@ -63,7 +63,7 @@ impl TransactionIndexes {
         }
     }
 
-    /// Adds entries to the index of a segment. True if that made the file.
+    /// Adds entries to the index of a segment. Returns true if that created the file.
     async fn append<S: Sys>(
         &self,
         sys: &S,
@@ -128,7 +128,7 @@ impl TransactionIndexes {
                     }
                 }
                 low += chunk;
-                // The search passes all that were aborted while one long transaction was open.
+                // This can take long: the search reads every abort that happened while one long transaction was open.
                 if low < count {
                     sys.pace().await;
                 }
@@ -156,7 +156,7 @@ impl<S: Sys> Writer<S> {
 }
 
 impl<S: Sys> LocalLog<S> {
-    /// Without a lock, an index may be removed or replaced during the search.
+    /// Searches the aborted transactions without the segment lock, so an index may be removed or replaced meanwhile.
     pub(super) async fn find_aborted(
         &self,
         segment: Offset,
@@ -226,7 +226,8 @@ pub(super) async fn repair<S: Sys>(
     Ok((bytes > 0).then_some(bytes))
 }
 
-/// Joins the aborts that a scan has found with those of the `.txnindex` whose markers are below `end`. The file wins.
+/// Joins the aborts that a scan has found with those of the `.txnindex` whose markers are below `end`. Where both have
+/// a marker, the stored entry is used.
 pub(super) async fn with_stored<S: Sys>(
     sys: &S,
     directory: &Path,

@@ -20,8 +20,8 @@
 //! A full truncation removes all segments, syncs that, clears the leader epochs, and only then creates the new segment.
 //! A crash leaves a shorter log with its epochs, or an empty one without any.
 //!
-//! A tiered log may [go on behind remote records](Cut::BehindRemote). That is a full truncation with two
-//! more files. The first epoch in its file is the log start, and the first segment is the local start:
+//! A tiered log may [continue after remote records](Cut::BehindRemote). That is a full truncation with two more files.
+//! The first epoch in its file is the log start, and the first segment is the local start:
 //!
 //! | step | on the device | a crash here leaves |
 //! | --- | --- | --- |
@@ -37,8 +37,8 @@
 //! start would assume that they are synced. So nothing is appended before the checkpoints are lowered.
 //!
 //! If a sync fails, the log is fenced. If another step fails, as on a full disk, the log takes no records and is
-//! opened again from its files, as after a crash at that step. Until then the
-//! state may count records that are gone, so the replica neither leads nor fetches from another leader.
+//! opened again from its files, as after a crash at that step. Until then, the state may count records that are gone,
+//! so the replica neither leads nor fetches from another leader.
 
 use std::io;
 
@@ -59,11 +59,11 @@ const INDEXES: [SegmentFileKind; 2] = [SegmentFileKind::TimeIndex, SegmentFileKi
 /// The records that a truncation removes.
 #[derive(Clone, Copy)]
 pub(in crate::storage) enum Cut<'a> {
-    /// Those from this offset on, and the batch that has it even if it begins before.
+    /// The records from this offset on, including the whole batch that contains it.
     From(Offset),
-    /// All, and the leader epochs. The log then starts and ends at this offset.
+    /// All records and leader epochs. The log then starts and ends at this offset.
     All(Offset),
-    /// All local ones. The log then goes on behind remote records, which end at this offset.
+    /// All local records. The log then continues after the remote records, which end at this offset.
     BehindRemote(Offset, RemoteFiles<'a>),
 }
 
@@ -75,7 +75,7 @@ pub(in crate::storage) struct RemoteFiles<'a> {
 }
 
 impl<S: Sys> Frozen<'_, S> {
-    /// Changes the files. The state must then be [rebuilt](Writer::reload) from them, also after an error.
+    /// Changes the files. The state must then be [rebuilt](super::Writer::reload) from them, also after an error.
     pub(in crate::storage) async fn cut_files(&self, cut: Cut<'_>) -> io::Result<()> {
         assert!(self.lacks_token(), "{}: a replay would bring the removed records back", self.name);
         self.leave_direct_io(true).await?;

@@ -18,7 +18,7 @@ pub(in crate::storage) trait JournaledLog<S: Sys> {
     /// False once the log has moved to another data directory. Its entries in that file are obsolete then.
     fn writes_to(&self, file: &JournalFile<S>) -> bool;
 
-    /// Notes that the next checkpoint syncs the log. Returns whether that was so already.
+    /// Notes that the next checkpoint syncs the log. Returns true if it was marked already.
     fn mark_listed(&self) -> bool;
 
     /// The frame of an entry is on the device.
@@ -27,10 +27,11 @@ pub(in crate::storage) trait JournaledLog<S: Sys> {
     /// The frame of an entry was not written, so the log must sync itself.
     fn entry_lost(self: Rc<Self>);
 
-    /// Syncs the records of all entries so far, and ends the listing. False if the journal must keep them.
+    /// Syncs the records of all entries so far, and clears the mark of `mark_listed`. Returns false if the journal must
+    /// keep the entries.
     fn sync_for_checkpoint(self: Rc<Self>) -> LocalBoxFuture<'static, bool>;
 
-    /// Syncs those records, and removes the log's tokens, so that no entry can be replayed.
+    /// Syncs the records of all entries, and removes the log's tokens, so that no entry can be replayed.
     fn revoke(self: Rc<Self>) -> LocalBoxFuture<'static, io::Result<()>>;
 }
 

@@ -105,7 +105,8 @@ impl<S: Sys> JournalFile<S> {
         }
     }
 
-    /// Waits for the next frame. False if that would bring no room.
+    /// Waits until the next frame opens. Returns false at once if the file is closed or the open frame is empty,
+    /// because waiting would free no space.
     pub(in crate::storage) async fn next_frame(&self) -> bool {
         let may_help = self.is_open() && !self.pending.borrow().is_empty();
         if may_help {
@@ -205,7 +206,7 @@ impl<S: Sys> JournalFile<S> {
         self.logs.borrow().iter().filter_map(Weak::upgrade).any(|log| log.state() == State::Fenced)
     }
 
-    /// Writes one copy after the other, so that a loss of power tears at most one.
+    /// Writes the copies of the header one after the other, so that a loss of power tears at most one.
     async fn write_headers(&self, checkpoint: Checkpoint) -> io::Result<()> {
         for position in HEADER_POSITIONS {
             let header = self.ring.borrow().header(checkpoint);
@@ -224,7 +225,7 @@ impl<S: Sys> JournalFile<S> {
         [&self.entry_added, &self.frame_opened, &self.half_filled].into_iter().for_each(Signal::raise);
     }
 
-    /// Waits for the last write, and returns the error of any.
+    /// Waits for the last write, and returns the error if the file has failed.
     pub(in crate::storage) async fn close(&self) -> io::Result<()> {
         self.refuse_entries();
         while self.has_writer.get() {

@@ -22,7 +22,7 @@ use crate::sys::Sys;
 use crate::task_sync::{Signal, for_each_at_most};
 
 pub(in crate::storage) struct TokenHolders<S: Sys> {
-    /// By the name of their folder.
+    /// The logs, by the names of their folders.
     logs: RefCell<BTreeMap<String, Weak<dyn JournaledLog<S>>>>,
     creations: Cell<usize>,
     creation_ended: Signal,

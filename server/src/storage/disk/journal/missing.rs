@@ -101,7 +101,7 @@ async fn find_tokens<'a, S: Sys>(
     let found = RefCell::new(BTreeMap::new());
     for_each_folder(names.iter().map(|entry| entry.name.as_str()).filter(is_live).collect(), async |name| {
         let files = match sys.list(root.join(name)).await {
-            // The opening of this one log reports that.
+            // This error concerns only one log, and opening that log reports it.
             Err(error) if matches!(error.kind(), NotADirectory | NotFound | PermissionDenied) => return Ok(()),
             files => files?,
         };

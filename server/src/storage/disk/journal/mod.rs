@@ -11,7 +11,7 @@
 //!
 //! After `kill -9` a batch is there from the first step on.
 //!
-//! The journal only spares syncs. If it is missing, full or broken, each log syncs itself.
+//! The journal only saves fsyncs. If it is missing, full or broken, each log syncs itself.
 
 pub(super) mod entry;
 pub(super) mod file;
@@ -47,7 +47,7 @@ pub(in crate::storage) struct Journal<S: Sys> {
     stages: Rc<Stages>,
     pub(in crate::storage) file: RefCell<Option<Rc<JournalFile<S>>>>,
     pub(in crate::storage) holders: TokenHolders<S>,
-    /// The task that does all this.
+    /// The task that creates, checkpoints and removes the file is running.
     is_running: Cell<bool>,
     ended: Signal,
     is_stopping: Cell<bool>,
@@ -85,7 +85,7 @@ impl<S: Sys> Journal<S> {
         self.file.borrow().as_ref().is_some_and(|file| file.is_open())
     }
 
-    /// Begins to create the file, unless it is there or has failed a moment ago.
+    /// Begins to create the file, unless it exists or has recently failed.
     pub(in crate::storage) fn prepare(self: &Rc<Self>) {
         if self.retry_at.get() > Some(self.sys.recent()) || self.is_stopping.get() || self.is_running.replace(true) {
             return;
@@ -131,7 +131,7 @@ impl<S: Sys> Journal<S> {
         JournalFile::create(&self.sys, &self.root, &self.name(), bytes, &self.stages).await
     }
 
-    /// Returns when the file is idle or has failed, or the node stops.
+    /// Takes checkpoints until the file is idle or has failed, or the node stops.
     async fn take_checkpoints(&self, file: &JournalFile<S>) {
         let goes_on = || file.is_open() && !self.is_stopping.get();
         let sleep = |ms| self.sys.sleep_until(self.sys.now().plus_ms(ms));

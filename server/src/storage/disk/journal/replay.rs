@@ -55,7 +55,8 @@ pub(crate) async fn replay_all<S: Sys>(
     sys.sync_directory(root.to_owned()).await
 }
 
-/// Returns false if the file is too short to have had tokens: its creation was interrupted, or it has lost its content.
+/// Replays one journal. Returns false if the file is too short to have had tokens: its creation was interrupted, or it
+/// has lost its content.
 async fn replay<S: Sys>(sys: &S, root: &Path, name: &str) -> io::Result<bool> {
     let path = root.join(name);
     let file = sys.read_file(path.clone()).await?.unwrap_or_default();

@@ -29,7 +29,7 @@ pub(crate) struct BatchQuery {
     pub(crate) is_first_batch_whole: bool,
 }
 
-/// The place of listed batches.
+/// Where listed batches can be read.
 pub(crate) enum Place<File> {
     Local(StoredBatches<File>),
     /// A part of the remote cache, which must be copied or dropped soon.
@@ -40,13 +40,13 @@ pub(crate) enum Place<File> {
 pub(crate) struct BatchList<File> {
     file: Option<File>,
     cached: Cached,
-    /// In place of the file.
+    /// Downloaded batches, which take the place of the file.
     remote: Option<Bytes>,
     /// The batches are being downloaded, and the list is empty.
     pub(crate) is_pending: bool,
     batches: Vec<LogBatch>,
     transactional: Vec<TransactionalBatch>,
-    /// The place of the first batch.
+    /// The file position of the first batch.
     position: FilePosition,
     end: Offset,
     bytes: u64,
@@ -118,7 +118,7 @@ impl<File> BatchList<File> {
         }
     }
 
-    /// Keeps the batches within so many bytes, and no gap behind them.
+    /// Shortens the list to at most `bytes`, and drops any gap at its end.
     fn truncate(&mut self, bytes: u64) {
         while let Some(last) = self.batches.pop_if(|last| self.bytes > bytes || last.bytes == 0) {
             self.bytes -= last.bytes;
@@ -246,9 +246,9 @@ impl<S: Sys> Segments<S> {
         Ok(list)
     }
 
-    /// Tells damage from compaction: a batch with a wrong base offset leaves a gap on one side, and overlaps on the
-    /// other. Checks the batches from the one before `offsets` to the one behind position `last`, and returns the
-    /// position of the first that may be wrong. `offsets` ends with the extent.
+    /// Distinguishes corruption from compaction: a batch with a wrong base offset leaves a gap on one side, and
+    /// overlaps on the other. Checks the batches from the one before `offsets` to the one behind position `last`, and
+    /// returns the position of the first that may be wrong. `offsets` ends with the extent.
     async fn find_disorder(
         &self,
         file: &ReadHandle<S::File>,
@@ -316,7 +316,8 @@ impl<S: Sys> Segments<S> {
     }
 }
 
-/// Offsets are archived for their header alone, so it must at least agree with itself.
+/// Whether the fields of a header are consistent. A share partition archives offsets on the strength of the header
+/// alone, without verifying the checksum.
 fn is_plausible(header: &BatchHeader) -> bool {
     let is_marker = header.attributes().is_transactional() && header.last_offset_delta() == 0;
     let has_count = match header.record_count() {

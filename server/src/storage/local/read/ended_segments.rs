@@ -32,8 +32,8 @@ pub(crate) struct SegmentCopy<S: Sys> {
 }
 
 impl<S: Sys> LocalLog<S> {
-    /// Reads `local`, which ends at `end`. `earlier` is the snapshot of the last upload, which spares a long replay if
-    /// snapshots are missing.
+    /// Prepares the upload of the segment `local`, which ends at `end`. `earlier` is the snapshot of the last upload,
+    /// which avoids a long replay if snapshots are missing.
     ///
     /// # Errors
     /// A file cannot be read, as when the log has moved to another disk meanwhile.
@@ -117,7 +117,7 @@ impl<S: Sys> LocalLog<S> {
         }
     }
 
-    /// Opens a file that the log does not keep.
+    /// Opens a file of a segment without caching it.
     async fn open_own(&self, base: Offset, kind: SegmentFileKind) -> io::Result<S::File> {
         self.files.open(path_of(self.files.directory(), base, kind), OpenMode::Read).await
     }
@@ -138,8 +138,8 @@ impl<S: Sys> LocalLog<S> {
         Ok(self.sys.spawn_blocking(parse).await)
     }
 
-    /// The producers as of `end`, where a segment begins. An old data directory has only three snapshots, and a full
-    /// disk can cost one. The headers of the batches since the last snapshot replace it then.
+    /// The producer snapshot as of `end`, where a segment begins. An old data directory has only three snapshots, and a
+    /// full disk can prevent one. A missing snapshot is rebuilt from an earlier one and the batch headers after it.
     async fn snapshot_at(&self, end: Offset, earlier: Option<Snapshot>) -> io::Result<Bytes> {
         if let Some((bytes, _)) = self.stored_snapshot(end).await? {
             return Ok(bytes);
@@ -207,7 +207,7 @@ impl<S: Sys> Maintenance<S> {
     }
 }
 
-/// A crash of Kafka can leave zeros behind the entries.
+/// Returns the offset index and the time index without the zeros that a crash of Kafka can leave after the entries.
 fn without_padding(local: Segment, offsets: &Bytes, times: &Bytes) -> (Bytes, Bytes) {
     let offset_entries = OffsetIndex::new(local.base, offsets).ascending_prefix(FilePosition(local.bytes));
     let time_entries = TimeIndex::new(local.base, times).ascending_prefix(Offset(i64::MAX));

@@ -66,7 +66,7 @@ impl<S: Sys> Segments<S> {
             let bytes = usize::try_from(count).map_err(io::Error::other)? * ENTRY_BYTES;
             self.sys.read_at(&file, FilePosition(first * ENTRY_BYTES as u64), bytes).await
         };
-        // That point is in `low..=high`.
+        // The point where `lies_before` becomes false is in `low..=high`.
         let mut low = 0;
         let mut high = self.sys.len(&file)? / ENTRY_BYTES as u64;
         while (high - low) * ENTRY_BYTES as u64 > INDEX_WINDOW_BYTES {

@@ -22,7 +22,7 @@ use super::LocalLog;
 use super::locks::Segments;
 use crate::sys::{OpenMode, Sys};
 
-/// An open file of a log. Only its [`LocalLog::read`] can read it.
+/// An open file of a log. Other layers can read it only through [`LocalLog::read`].
 pub(in crate::storage) struct ReadHandle<File> {
     pub(super) file: File,
 }
@@ -63,12 +63,12 @@ impl<File> StoredBatches<File> {
         !matches!(self.cached, Cached::No)
     }
 
-    /// Reads them from their file from now on, and frees a lent copy.
+    /// Makes later reads use the file, and frees a lent copy.
     pub(crate) fn forget_cached(&mut self) {
         self.cached = Cached::No;
     }
 
-    /// The same place, without the copy in memory.
+    /// A clone that reads from the file, and not from memory.
     pub(crate) fn uncached(&self) -> Self
     where
         File: Clone,
@@ -88,7 +88,8 @@ impl TailCache {
         self.copy(&batches.cached, batches.position, len, to)
     }
 
-    /// Gives the reads of one message to another shard their first bytes, as far as the bounds allow.
+    /// Attaches a copy of the cached bytes to each read in a message for another shard, as far as the limits allow.
+    /// Each read comes with the number of bytes that it needs.
     pub(crate) fn lend_batches<'a, File: 'a>(&self, reads: impl Iterator<Item = (&'a mut StoredBatches<File>, u64)>) {
         self.lend(reads.map(|(batches, len)| PlannedRead {
             cached: &mut batches.cached,

@@ -17,7 +17,7 @@ use crate::sys::Sys;
 
 /// Where to read records: whole batches of one segment.
 pub struct Range<File> {
-    /// They begin with the batch that has the requested offset.
+    /// The first of these batches has the requested offset.
     pub batches: StoredBatches<File>,
     /// Visible bytes of the segment from there on.
     pub bytes: u64,
@@ -41,7 +41,7 @@ pub(in crate::storage) struct StableEnd {
 /// Records that were found in one segment.
 pub(in crate::storage) struct FoundRange<S: Sys> {
     pub(in crate::storage) range: Range<S::File>,
-    /// A later segment has more.
+    /// A later segment has more records for the reader.
     pub(in crate::storage) goes_on: bool,
     pub(in crate::storage) aborted: Option<Vec<AbortedTransaction>>,
 }

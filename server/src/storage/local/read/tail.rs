@@ -1,7 +1,7 @@
 //! A log's part in the [tail cache](super::tail_cache): which writes enter it, and which reads may use it.
 //!
-//! The cache holds bytes of the active segment by their position. Plans are made without it, so it decides neither
-//! what a reader sees nor when.
+//! The cache holds bytes of the active segment by their position. Reads are planned without it, so it affects neither
+//! which records a reader sees nor when.
 //!
 //! | step | in the tail cache | in the page cache | on the device | told |
 //! | --- | --- | --- | --- | --- |
@@ -28,7 +28,8 @@ use crate::sys::Sys;
 pub(in crate::storage) struct Tail {
     pub(in crate::storage) cache: Rc<TailCache>,
     run: Cell<Option<Run>>,
-    /// Bytes that are still cached without another read. After those, the last reader would be served from the file.
+    /// How many more appended bytes are cached unless a reader comes. Beyond that, the last reader is so far behind
+    /// that it is served from the file.
     credit_bytes: Cell<u64>,
 }
 
@@ -46,7 +47,7 @@ impl Tail {
         Self { cache, run: Cell::new(None), credit_bytes: Cell::new(0) }
     }
 
-    /// Must see every write of the log.
+    /// Caches a write if a reader is near the end. Every write of the log must be passed here.
     pub(in crate::storage::local) fn note_write(
         &self,
         segment: Offset,
@@ -64,7 +65,7 @@ impl Tail {
         }
     }
 
-    /// Must precede any other change of the segment's bytes.
+    /// Invalidates the cached writes. Call it before the segment's bytes change other than by an append.
     pub(in crate::storage::local) fn forget(&self) {
         self.run.set(None);
     }
@@ -78,7 +79,7 @@ impl<S: Sys> LocalLog<S> {
         }
     }
 
-    /// Where memory may have these bytes of a segment. `handle` has its `.log`.
+    /// Where memory may have these bytes of a segment. `handle` is the segment's `.log`.
     pub(super) fn cached(
         &self,
         segment: Offset,

@@ -107,13 +107,13 @@ impl TailCache {
         }
     }
 
-    /// As [`copy`](Self::copy), into a new buffer.
+    /// Reads like [`copy`](Self::copy), but into a new buffer.
     pub(in crate::storage::local) fn read(&self, cached: &Cached, position: FilePosition, len: usize) -> Option<Bytes> {
         let mut bytes = BytesMut::with_capacity(if matches!(cached, Cached::No) { 0 } else { len });
         self.copy(cached, position, len, &mut bytes).then(|| bytes.freeze())
     }
 
-    /// Gives the reads of one message their bytes, as far as the bounds allow.
+    /// Copies the bytes for the reads of one message out of the ring, as far as the limits allow.
     pub(super) fn lend<'a>(&self, reads: impl Iterator<Item = PlannedRead<'a>>) {
         let mut reads: Vec<_> = reads.filter(|read| matches!(read.cached, Cached::InRing(..))).collect();
         if reads.is_empty() {
@@ -147,7 +147,7 @@ struct Ring {
 }
 
 struct Write {
-    /// Counts on when the ring wraps.
+    /// Keeps increasing when the ring wraps.
     ring_position: u64,
     file_position: FilePosition,
     len: u32,
@@ -208,7 +208,7 @@ impl Ring {
     }
 }
 
-/// Counts as lent until its last slice is dropped.
+/// A copy for another shard. It counts as lent until its last slice is dropped.
 struct Loan {
     bytes: BytesMut,
     lent_bytes: Arc<AtomicUsize>,

@@ -1,6 +1,6 @@
 //! Looks up records by time: the first one at or after a timestamp, and the one with the largest timestamp.
 //!
-//! The time index leads to a batch whose header has a late enough maximum timestamp. The batch is opened, because the
+//! The time index leads to a batch whose header has a late enough maximum timestamp. The batch is decoded, because the
 //! result is the offset of a record.
 //!
 //! Sarama before 1.45.1 leaves the maximum timestamp out of the headers of compressed batches ([`hides_its_times`]),
@@ -45,8 +45,8 @@ impl<S: Sys> Segments<S> {
         Ok(None)
     }
 
-    /// Whether a segment with an empty time index may have a record at or after `time`. That is so if its headers hide
-    /// their times and the next segment does not begin before `time`.
+    /// Whether a segment with an empty time index may have a record at or after `time`. It may if its headers lack the
+    /// maximum timestamp and the next segment does not begin before `time`.
     async fn may_hide_times(&self, segment: Offset, next: Option<Offset>, time: Timestamp) -> io::Result<bool> {
         if !self.first_header(segment).await?.is_some_and(|header| hides_its_times(&header)) {
             return Ok(false);
@@ -69,7 +69,8 @@ impl<S: Sys> Segments<S> {
         let mut from = self.scan_start(segment, first).await?;
         let visible = FilePosition(visible_bytes);
         loop {
-            // The batch before the candidate. If it hides its times, it may also have a matching record.
+            // The batch before the candidate. If its header lacks the maximum timestamp, it may also have a matching
+            // record.
             let hidden = Cell::new(None);
             let is_candidate = |batch: &BatchAt, header: &BatchHeader| {
                 let hides = hides_its_times(header);
@@ -145,8 +146,8 @@ impl<S: Sys> Segments<S> {
         Batch::split_stored(&mut run).map_err(|_| self.damaged(at.position))
     }
 
-    /// Searches a batch. A compressed one is opened on a helper thread, because it may grow to a thousand times its
-    /// size.
+    /// Searches a batch. A compressed one is decompressed on a helper thread, because it may grow to a thousand times
+    /// its size.
     async fn search_batch(
         &self,
         batch: Batch,

@@ -90,8 +90,8 @@ async fn scan_swap<S: Sys>(sys: &S, directory: &Path, base: Offset) -> io::Resul
     Err(unusable_log(format!("{}: corrupt at byte {position} ({kind}); {SWAP_REMEDY}", path.display())))
 }
 
-/// Refuses the log if only the last batch of the copy at `base` covers a segment, and its original is not found. A
-/// raised base offset would otherwise remove segments that the copy does not replace.
+/// Refuses the log if a segment is covered only by the last batch of the copy at `base`, and the original of that batch
+/// is not found. A raised base offset would otherwise remove segments that the copy does not replace.
 async fn check_last_batch<S: Sys>(
     sys: &S,
     directory: &Path,

@@ -63,7 +63,8 @@ pub(super) fn recover<'a, S: Sys>(
     Box::pin(async move {
         loop {
             let Some(log) = recover_once(sys, directory, settings, scope).await? else {
-                // The removed batch has confirmed the offsets of the one before it.
+                // The removed batch was the proof that the offsets of the one before it are right, so allow a gap there
+                // now.
                 scope = scope.with_gaps(Gaps::Possible);
                 continue;
             };
@@ -116,7 +117,8 @@ async fn rewrite<S: Sys>(sys: &S, path: PathBuf, from: FilePosition) -> io::Resu
     }
 }
 
-/// Returns `None` if it has removed a batch with a raised offset, which its state knows of.
+/// Runs one pass of the recovery. Returns `None` if the pass must be repeated: it has removed a batch whose offset was
+/// too high, after replaying it into the epochs and producers.
 async fn recover_once<S: Sys>(
     sys: &S,
     directory: &Path,
@@ -195,7 +197,8 @@ async fn list<S: Sys>(sys: &S, directory: &Path) -> io::Result<Listing> {
     let (segments, orphans): (BTreeMap<_, _>, BTreeMap<_, _>) =
         kinds.into_iter().partition(|(_, kinds)| kinds.contains(&SegmentFileKind::Log));
     for (base, kinds) in orphans {
-        // Their segment was being removed, but retention and truncation take only the ends of a log.
+        // These files remain from a removed segment. Retention and truncation remove only the ends of a log, so one in
+        // the middle is suspicious.
         if segments.range(..base).next().is_some() && segments.range(base..).next().is_some() {
             tracing::warn!(
                 file = %path_of(directory, base, SegmentFileKind::Log).display(),
@@ -293,7 +296,7 @@ impl<S: Sys> Recovery<'_, S> {
         }
     }
 
-    /// Writes the snapshot at the start of a tiered log's active segment, up to which the replay has come. Local
+    /// Writes the snapshot at the start of a tiered log's active segment, which the replay has just reached. Local
     /// retention removes the earlier ones, and on a full disk it cannot write this one first.
     async fn restore_snapshot(&mut self, base: Offset) {
         // Order: after a kill, a start finds only the epochs of the batches behind the last snapshot.
@@ -337,7 +340,8 @@ impl<S: Sys> Recovery<'_, S> {
         let has_indexes = self.listing.segments[segment_index].has_indexes;
         let later = &self.listing.segments[segment_index + 1..];
         if later.is_empty() && !has_indexes {
-            // A kill may have interrupted a truncation. Order: the scan makes the indexes again, and so hides that.
+            // A kill may have interrupted a truncation. Order: sync first, because the scan rebuilds the indexes whose
+            // absence shows that.
             sync_file(sys, sys.open(path_of(directory, base, SegmentFileKind::Log), OpenMode::Write)).await?;
             sys.sync_directory(directory.to_owned()).await?;
         }
@@ -447,7 +451,7 @@ impl<S: Sys> Recovery<'_, S> {
     }
 }
 
-/// A transaction index that the recovery has created is synced already.
+/// Lists the files of a log. It omits transaction indexes that the recovery has created, which are synced already.
 fn all_files(segments: &[Segment], with_transaction_index: &BTreeSet<Offset>, snapshots: &BTreeSet<Offset>) -> FileSet {
     let files = segments.iter().flat_map(|segment| SEGMENT_FILES.map(|kind| (segment.base, kind)));
     files

@@ -20,7 +20,8 @@ use corelane_core::partition::{Recovered, Segment};
 use crate::storage::disk::path_of;
 use crate::sys::{OpenMode, Sys};
 
-/// As [`restore_batches`], after a clean stop. That has usually stored them.
+/// Restores the recent batches of each producer from the file that a clean stop writes. Falls back on
+/// [`restore_batches`] if that file is unusable.
 pub(in crate::storage::local) async fn restore_batches_of_stop<S: Sys>(
     sys: &S,
     directory: &Path,
@@ -55,7 +56,7 @@ pub(super) async fn restore_batches<S: Sys>(
     Ok(())
 }
 
-/// Goes backwards in steps, because most producers have their last batches close together.
+/// Scans a segment backwards in steps, because most producers have their last batches close together.
 async fn run<S: Sys>(sys: &S, directory: &Path, scan: ProducerScan, producers: &mut ProducerStates) -> io::Result<()> {
     let open = |kind| sys.open(path_of(directory, scan.segment, kind), OpenMode::Read);
     let log = open(SegmentFileKind::Log).await?;
@@ -81,7 +82,7 @@ async fn run<S: Sys>(sys: &S, directory: &Path, scan: ProducerScan, producers: &
     Ok(())
 }
 
-/// `scan` must begin at a batch.
+/// Restores the batches in the range of `scan`, which must begin at a batch.
 async fn walk<S: Sys>(
     sys: &S,
     directory: &Path,

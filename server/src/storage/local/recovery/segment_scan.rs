@@ -34,7 +34,7 @@ pub(super) struct SegmentToScan<'a> {
     pub(super) checksums_from: Option<Offset>,
     /// Both of its index files exist.
     pub(super) has_indexes: bool,
-    /// The segments behind it. If there are none, appends will go on in this one.
+    /// The later segments. If there are none, appends will go on in this one.
     pub(super) later: &'a [SegmentFacts],
     pub(super) scope: CrashScope,
 }
@@ -119,7 +119,7 @@ impl SegmentToScan<'_> {
                 Some(files) => files,
                 None => self.open_indexes(sys).await?,
             };
-            // Order: recovery notices a time entry too many, but not one too few.
+            // Order: the time index goes first, because a recovery detects an extra time entry but not a missing one.
             replace_tail(sys, &times, unwritten.time_position, unwritten.time_entries).await?;
             replace_tail(sys, &offsets, unwritten.offset_position, unwritten.offset_entries).await?;
         }
@@ -163,7 +163,7 @@ impl SegmentToScan<'_> {
         Ok(Some(gap.damage))
     }
 
-    /// After a clean stop, the last entries usually suffice for the active segment.
+    /// Reads the index entries. After a clean stop, the last entries usually suffice for the active segment.
     async fn read_indexes<S: Sys>(
         &self,
         sys: &S,

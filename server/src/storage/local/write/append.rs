@@ -1,4 +1,4 @@
-//! Writes admitted batches at the end of a log, and starts their way to the device.
+//! Writes admitted batches at the end of a log, and starts the work that makes them durable.
 
 use std::io;
 use std::rc::Rc;
@@ -30,8 +30,8 @@ impl From<DirectWriteError> for WriteError {
 }
 
 impl<S: Sys> Writer<S> {
-    /// Writes all admitted batches. `on_written` gets the time at which they count
-    /// as written, and whether that has raised the end that this replica guarantees.
+    /// Writes all admitted batches. `on_written` receives the time at which they count as written, and whether that has
+    /// raised the end that this replica guarantees.
     pub(in crate::storage) async fn append(
         &self,
         position: FilePosition,
@@ -46,7 +46,8 @@ impl<S: Sys> Writer<S> {
             self.create_token().await;
         }
         let is_durable = self.write_at_end(position, batches, !uses_journal && self.uses_direct_io()).await?;
-        // Order: a reader of committed data looks there as soon as it sees that a marker has ended its transaction.
+        // Order: a reader of committed data searches the transaction index as soon as it sees that a marker has ended
+        // its transaction.
         self.write_aborted().await.map_err(|error| WriteError::Recoverable("write of aborted transactions", error))?;
         let written = self.sys.recent();
         let after = self.machine.borrow().written();
@@ -77,7 +78,7 @@ impl<S: Sys> Writer<S> {
         Ok(())
     }
 
-    /// Writes batches at the log's end. True if they are on the device then.
+    /// Writes batches at the log's end. Returns true if the write has made them durable.
     async fn write_at_end(
         &self,
         position: FilePosition,
@@ -122,7 +123,7 @@ impl<S: Sys> Writer<S> {
         machine.unsynced_records() >= machine.settings().flush_messages
     }
 
-    /// Writes a producer snapshot and requests a sync, so that a recovery has little to read behind them.
+    /// Writes a producer snapshot and requests a sync, so that a recovery has few batches to read.
     async fn sync_with_snapshot(&self) {
         let this = Rc::<LocalLog<S>>::clone(self);
         let Snapshot { end, contents } = self.take_producer_snapshot().await;

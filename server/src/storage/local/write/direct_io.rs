@@ -50,7 +50,7 @@ impl<S: Sys> DirectIo<S> {
         Self { is_allowed: Cell::new(is_allowed), file: RefCell::default() }
     }
 
-    /// Closes the file once nothing writes to it. True if there was one.
+    /// Closes the file once nothing writes to it. Returns true if a file was open.
     pub(in crate::storage::local) async fn close(&self) -> bool {
         let Some(file) = self.file.take() else { return false };
         while file.is_zeroing.get() {
@@ -60,9 +60,9 @@ impl<S: Sys> DirectIo<S> {
     }
 }
 
-/// An append that failed.
+/// A direct write that failed.
 pub(in crate::storage) enum DirectWriteError {
-    /// The log is as before.
+    /// The failure came before the write, so the log is unchanged.
     Before(io::Error),
     /// Any part of the log's last block may have been overwritten.
     Within(io::Error),
@@ -165,9 +165,9 @@ struct DirectFile<S: Sys> {
     ready: Cell<FilePosition>,
     /// A task writes zeros.
     is_zeroing: Cell<bool>,
-    /// The error that ended the last such task.
+    /// The error that ended the last task that wrote zeros.
     error: RefCell<Option<io::Error>>,
-    /// Raised when such a task has ended.
+    /// Raised when a task that writes zeros has ended.
     zeroed: Signal,
 }
 

@@ -27,7 +27,8 @@ use crate::task_sync::LocalBoxFuture;
 
 /// A large write adds this to the score of its log, and a small one takes 1 off.
 const LARGE_WRITE_SCORE: u8 = 4;
-/// From this score on, and until it is 0 again, a log uses direct I/O. A change costs much more than one write.
+/// From this score on, and until it is 0 again, a log uses direct I/O. Switching between the two costs much more than
+/// one write.
 const DIRECT_IO_SCORE: u8 = 16;
 
 pub(in crate::storage) struct Journaling {
@@ -36,7 +37,7 @@ pub(in crate::storage) struct Journaling {
     token_files: RefCell<Vec<Token>>,
     /// The segment that was synced after the token's file was created.
     segment: Cell<Option<Offset>>,
-    /// The offset after the last entry. That may not be on the device yet.
+    /// The offset after the last entry. The entry may not be on the device yet.
     end: Cell<Offset>,
     /// The next checkpoint syncs this log.
     is_listed: Cell<bool>,
@@ -86,7 +87,7 @@ impl Journaling {
 /// A write to the end of the active segment.
 #[derive(Clone, Copy)]
 pub(super) struct LogWrite<'a> {
-    /// Where the log ended before it.
+    /// The end offset of the log before the write.
     pub(super) after: Offset,
     pub(super) position: FilePosition,
     pub(super) batches: &'a [StampedBatch],
@@ -114,7 +115,8 @@ impl<S: Sys> Writer<S> {
         self.journaling.token.get().is_none()
     }
 
-    /// Must precede a write, so that the sync of that write covers the file's name. Needs an open journal.
+    /// Creates a token, if the journal is open. Call it before a write, so that the sync of that write covers the name
+    /// of the token's file.
     #[inline(never)]
     pub(super) fn create_token(&self) -> LocalBoxFuture<'_, ()> {
         Box::pin(async move {
@@ -133,7 +135,7 @@ impl<S: Sys> Writer<S> {
         })
     }
 
-    /// Makes the last write an entry, or syncs it.
+    /// Adds the last write to the journal, or syncs the segment if the journal cannot take it.
     pub(super) async fn persist(&self, write: LogWrite<'_>) {
         while let Some(EntryPlan { file, token, target }) = self.journal_for(write) {
             let to = Destination { folder: &self.name, token, segment: target.segment(), position: write.position };
@@ -149,7 +151,7 @@ impl<S: Sys> Writer<S> {
         self.sync_instead(write.bytes).await;
     }
 
-    /// Applies the first rule.
+    /// Returns `None` unless the write may become an entry (rule 1).
     fn journal_for(&self, write: LogWrite<'_>) -> Option<EntryPlan<S>> {
         let journaling = &self.journaling;
         let machine = self.machine.borrow();
@@ -197,7 +199,8 @@ impl<S: Sys> LocalLog<S> {
         self.sync_below(self.journaling.end.get()).await || self.machine.borrow().durable() >= self.journaling.end.get()
     }
 
-    /// Applies the second rule while appends go on: for a cleaning, and before the journal is removed.
+    /// Syncs the entries and removes the tokens (rule 2) while appends continue: before a cleaning, and before the
+    /// journal is removed.
     ///
     /// # Errors
     /// Entries may still be replayed.
@@ -218,7 +221,7 @@ impl<S: Sys> LocalLog<S> {
 }
 
 impl<S: Sys> SoleWriter<'_, S> {
-    /// Applies the second rule before a truncation, a move or a clean stop.
+    /// Syncs the entries and removes the tokens (rule 2) before a truncation, a move or a clean stop.
     pub(in crate::storage) async fn revoke_entries_at_once(&self) -> io::Result<()> {
         let tokens = self.journaling.token_files.borrow().clone();
         let target = self.machine.borrow().sync_target();

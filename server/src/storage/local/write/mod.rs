@@ -1,4 +1,4 @@
-//! Takes the records of a log to the device.
+//! Writes the records of a log, and makes them durable.
 
 pub(super) mod append;
 pub(super) mod direct_io;

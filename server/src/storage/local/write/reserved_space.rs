@@ -1,6 +1,6 @@
 //! Disk space that a log reserves behind its end, so that it can still be written to when the disk is full.
 //!
-//! The metadata log has some: deleting a topic frees space, but only once the deletion is written there.
+//! The metadata log reserves space: deleting a topic frees space, but only once the deletion is written there.
 //!
 //! | step | in memory | in the page cache | on the device | visible to |
 //! | --- | --- | --- | --- | --- |

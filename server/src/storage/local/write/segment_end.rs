@@ -13,7 +13,7 @@ use crate::storage::local::open_files::RollPermits;
 use crate::sys::{OpenMode, Sys};
 
 impl<S: Sys> Writer<S> {
-    /// Whether enough index entries have come together to write them.
+    /// Whether enough index entries have accumulated to write them.
     pub(super) fn index_is_due(&self) -> bool {
         self.machine.borrow().index().unwritten_entries() >= UNWRITTEN_INDEX_ENTRIES_MAX
     }
@@ -24,7 +24,7 @@ impl<S: Sys> Writer<S> {
         let UnwrittenEntries { offset_position, offset_entries, time_position, time_entries } =
             self.machine.change(|machine| machine.index_mut().take_unwritten());
         let base = self.machine.borrow().active().base;
-        // Order: recovery notices a time entry too many, but not one too few.
+        // Order: the time index goes first, because a recovery detects an extra time entry but not a missing one.
         if !time_entries.is_empty() {
             let file = self.files.opened_file(base, SegmentFileKind::TimeIndex, OpenMode::Create).await?;
             self.files.reserve().write(|| self.sys.write_at(&file, time_position, vec![time_entries.clone()])).await?;
@@ -50,7 +50,7 @@ impl<S: Sys> Writer<S> {
             // A failed write has discarded the batches that filled the segment.
             return Ok(());
         }
-        // Order: a start could take the records that a loss of power has cost for a gap of compaction.
+        // Order: sync first, or a start could mistake records lost in a power failure for a gap left by compaction.
         let is_compacted = self.machine.borrow().settings().compaction.is_some();
         if is_compacted && !self.sync_below(log_end).await {
             // The log is fenced or closed, and refuses the batches that wait.
@@ -84,7 +84,7 @@ impl<S: Sys> Writer<S> {
         // The ended segment becomes durable in the background, and the recovery point moves with it.
         self.request_sync();
         self.close_durable_logs();
-        // Readers at the end of the log will want the rest of it.
+        // Keep the ended segment open: readers at the end of the log will want the rest of it.
         self.files.open_files.note_opened(&self.files, ended);
         if reserved > 0
             && let Err(error) = self.files.reserve().write(|| self.reserve_ahead(reserved)).await

@@ -132,7 +132,8 @@ impl<S: Sys> LocalLog<S> {
         if self.state.get() == State::Fenced { None } else { self.machine.borrow().sync_target() }
     }
 
-    /// Makes everything up to `target` durable. Only the sync task and a [`SoleWriter`] call this.
+    /// Makes everything up to `target` durable. Only the sync task and a
+    /// [`SoleWriter`](crate::storage::local::SoleWriter) call this.
     pub(super) async fn sync_to(self: &Rc<Self>, target: SyncTarget) -> io::Result<()> {
         let begun = self.sys.now();
         let first = self.machine.borrow().durable_segment();
@@ -142,7 +143,7 @@ impl<S: Sys> LocalLog<S> {
         // Order: recovery trusts indexes and snapshots below the recovery point, so they are synced before it moves.
         self.sync_files().await?;
         self.retry_sync(|| self.unsynced.sync_names(&self.sys, self.files.directory())).await?;
-        // The recovery point waits for the leader epochs that are not written down.
+        // The recovery point waits for the leader epochs that are not in their file yet.
         if let Err(error) = self.write_leader_epochs().await {
             tracing::warn!(partition = %self.name, %error, "leader epochs could not be written down; tried again at the next fsync");
         }
@@ -189,7 +190,7 @@ impl<S: Sys> LocalLog<S> {
         self.retry_sync(|| self.unsynced.sync_files(&self.sys, &self.files.open_files, self.files.directory())).await
     }
 
-    /// As [`sync_directory`](Self::sync_directory), and a failure fences the log.
+    /// Syncs the log's directory, and fences the log if that fails.
     pub(in crate::storage) async fn sync_directory_or_fence(&self) -> io::Result<()> {
         self.sync_directory().await.inspect_err(|error| self.report_failed_sync(error))
     }

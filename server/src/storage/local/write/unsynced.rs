@@ -1,6 +1,7 @@
 //! Everything of a log that may not be on the device yet, besides the active segment's file.
 //!
-//! The recovery point and a clean stop ask here, because a start trusts whatever they have passed:
+//! The recovery point and a clean stop wait for the files listed here, because a start trusts everything that they
+//! cover:
 //!
 //! | file | is listed |
 //! | --- | --- |
@@ -44,8 +45,9 @@ pub(in crate::storage) struct Unsynced<S: Sys> {
     ended_logs: RefCell<BTreeMap<Offset, EndedLog<S>>>,
     /// All other files.
     files: RefCell<FileSet>,
-    /// The highest recovery point that relies on none of them, and on none that the sync in flight has taken.
+    /// The highest recovery point that relies on none of `files`.
     limit: Cell<Option<Offset>>,
+    /// The limit for the files that the sync in flight has taken.
     syncing_limit: Cell<Option<Offset>>,
     /// The directory has names that are not on the device.
     has_new_names: Cell<bool>,
@@ -169,7 +171,8 @@ impl<S: Sys> Unsynced<S> {
         self.appended_bytes.get()
     }
 
-    /// That many of the appended bytes are on the device. Syncs, direct writes and the journal overtake each other.
+    /// Notes that the first `bytes` of the appended bytes are on the device. Syncs, direct writes and the journal
+    /// overtake each other.
     pub(super) fn note_on_device(&self, bytes: u64) {
         self.durable_bytes.update(|before| before.max(bytes));
     }
@@ -216,7 +219,7 @@ impl<S: Sys> Unsynced<S> {
     }
 }
 
-/// Records that are not on the device, and that a loss of power would take.
+/// Records that are not on the device, and that a loss of power would lose.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct UnsyncedReport {
     pub bytes: u64,
@@ -224,7 +227,7 @@ pub struct UnsyncedReport {
     pub age_ms: u64,
 }
 
-/// Those of a log's `files` that a run without a clean stop may have left unsynced. After a kill they look right,
+/// Selects the `files` of a log that a run without a clean stop may have left unsynced. After a kill they look right,
 /// from the page cache.
 pub(in crate::storage::local) fn left_by_crash(mut files: FileSet, recovery_point: Offset) -> FileSet {
     // A recovery point at the very end of a segment may be older than the roll.

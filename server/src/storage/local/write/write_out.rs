@@ -16,7 +16,7 @@ use crate::sys::{OpenMode, Sys};
 pub(in crate::storage) struct ActiveCopy<File>(File);
 
 impl<S: Sys> SoleWriter<'_, S> {
-    /// Leaves no record in the journal or the page cache alone. A failure of the disk fences the log.
+    /// Syncs all records in their segments, and revokes their journal entries. A failure of the disk fences the log.
     pub(in crate::storage) async fn write_out(&self) -> io::Result<()> {
         let synced = async {
             self.leave_direct_io(true).await?;
@@ -63,7 +63,7 @@ impl<S: Sys> SoleWriter<'_, S> {
 }
 
 impl<S: Sys> Frozen<'_, S> {
-    /// Goes on with a complete copy on `disk`, whose folder has the log's name by now.
+    /// Switches to a complete copy on `disk`, whose folder has the log's name by now.
     pub(in crate::storage) fn move_to(&self, disk: Rc<Disk<S>>, ActiveCopy(active_log): ActiveCopy<S::File>) {
         self.leave_journal();
         self.files.move_to(disk, &self.name);
