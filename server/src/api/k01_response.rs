@@ -250,7 +250,7 @@ fn partition_data<File>(
         log_start_offset: result.log_start,
         diverging_epoch: result
             .diverging
-            .map(|(epoch, end)| EpochEndOffset { epoch, end_offset: end })
+            .map(|it| EpochEndOffset { epoch: it.epoch, end_offset: it.end })
             .unwrap_or_default(),
         current_leader: leader
             .map(|(id, epoch)| LeaderIdAndEpoch { leader_id: id, leader_epoch: epoch })

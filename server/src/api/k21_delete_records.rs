@@ -24,7 +24,8 @@ use crate::services::Services;
 use crate::shard::calls::{DeleteRecords, WriteCheckpoints};
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::{CheckpointScope, DeleteRecordsItem, DiskId, PartitionKey};
+use crate::storage::retention::DeleteRecordsItem;
+use crate::storage::{CheckpointScope, DiskId, PartitionKey};
 use crate::task_sync::{all_of, collect_paced};
 
 /// The offset that stands for the high watermark.

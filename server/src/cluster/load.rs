@@ -42,7 +42,7 @@ pub(super) async fn traffic<S: ShardSys>(shard: &Shard<S>) -> Vec<(LogKey, Traff
 /// Returns each data directory, and the room of the whole broker, in which each file system counts once.
 pub(super) async fn disks<S: ShardSys>(shard: &Shard<S>, logs: &[CheckpointOffsets]) -> (Vec<Disk>, Room) {
     let mut disks = vec![Disk::default(); shard.directories().all().len()];
-    for (index, directory) in shard.directories().of_partitions().filter(|(_, it)| !it.is_broken()) {
+    for (id, directory) in shard.directories().of_partitions().filter(|(_, it)| !it.is_broken()) {
         let Some(space) = directory.space(&shard.sys).await else { continue };
         let mut room = Room::default();
         room.add_disk(space.total_bytes, space.usable_bytes, directory.floor_bytes());
@@ -51,7 +51,7 @@ pub(super) async fn disks<S: ShardSys>(shard: &Shard<S>, logs: &[CheckpointOffse
         }
         // Quotas can give the directories of one file system sizes of their own.
         let file_system = if space.file_system == 0 { 0 } else { space.file_system ^ space.total_bytes.reverse_bits() };
-        disks[index.index()] = Disk { room: Some(room), is_cordoned: directory.is_cordoned(), file_system };
+        disks[id.index()] = Disk { room: Some(room), is_cordoned: directory.is_cordoned(), file_system };
     }
     let has_open_disk = disks.iter().any(Disk::is_open);
     let mut sum = Room::default();
@@ -81,8 +81,8 @@ pub(crate) async fn rows<S: ShardSys>(shard: &Shard<S>) -> Vec<String> {
     let logs = if has_cordon { shard.checkpoint_offsets(shard.all_shards()).await } else { Vec::new() };
     let (measured, room) = disks(shard, &logs).await;
     let mut rows = vec![load_rows::write_room(room)];
-    for (index, _) in shard.directories().of_partitions() {
-        load_rows::append_file_system(&mut rows[0], measured[index.index()].file_system);
+    for (id, _) in shard.directories().of_partitions() {
+        load_rows::append_file_system(&mut rows[0], measured[id.index()].file_system);
     }
     for partitions in traffic(shard).await.chunks(TRAFFIC_ROW_PARTITIONS_MAX) {
         shard.sys.pace().await;

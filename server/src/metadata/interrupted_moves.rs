@@ -17,22 +17,15 @@ use crate::storage::{
 };
 use crate::sys::Sys;
 
-/// The folders that the moves of one log have left, with their data directories.
-struct Leftovers<'a> {
-    key: PartitionKey,
-    topic: &'a Topic,
-    folders: Vec<(DiskId, &'a MoveFolder)>,
-}
-
 /// Leaves each log with only its live folder, or gives it a location that refuses it.
 pub(super) async fn settle<S: Sys>(sys: &S, storage: &NodeStorage, catalog: &Catalog, removed: &BTreeSet<TopicId>) {
     let mut logs: Vec<Leftovers<'_>> = Vec::new();
-    for (index, directory) in storage.directories.online() {
+    for (disk, directory) in storage.directories.online() {
         for folder in &directory.move_folders {
             let Some((key, topic)) = identify(sys, catalog, removed, folder).await else { continue };
             match logs.iter_mut().find(|log| log.key == key) {
-                Some(log) => log.folders.push((index, folder)),
-                None => logs.push(Leftovers { key, topic, folders: vec![(index, folder)] }),
+                Some(log) => log.folders.push(Leftover { disk, folder }),
+                None => logs.push(Leftovers { key, topic, folders: vec![Leftover { disk, folder }] }),
             }
         }
     }
@@ -55,7 +48,7 @@ async fn identify<'a, S: Sys>(
     // Our copies get this file before any record.
     let is_empty = folder.is_copy() && folder.is_ours() && matches!(read, Ok(None));
     let id = topic_id(read.ok().flatten());
-    // The folder's name may have only the beginning of the topic's.
+    // Prefer the topic id, because the folder's name may have a shortened topic name.
     let topic = id.map_or_else(|| catalog.topic_by_name(&folder.name.topic), |id| catalog.topic_by_id(id));
     let found = topic.map(|topic| (PartitionKey { topic: topic.image.id, index: folder.name.partition }, &**topic));
     let cleared = match found {
@@ -80,9 +73,21 @@ fn warn_if_left(folder: &MoveFolder, cleared: io::Result<()>) {
     }
 }
 
+/// The folders that the moves of one log have left, with their data directories.
+struct Leftovers<'a> {
+    key: PartitionKey,
+    topic: &'a Topic,
+    folders: Vec<Leftover<'a>>,
+}
+
+struct Leftover<'a> {
+    disk: DiskId,
+    folder: &'a MoveFolder,
+}
+
 impl Leftovers<'_> {
     fn retired(&self) -> impl Iterator<Item = &MoveFolder> {
-        self.folders.iter().map(|(_, folder)| *folder).filter(|folder| !folder.is_copy())
+        self.folders.iter().map(|it| it.folder).filter(|folder| !folder.is_copy())
     }
 
     /// Returns the folder that has all records. A copy becomes that one if its move was committed.
@@ -103,8 +108,8 @@ impl Leftovers<'_> {
         // A crash can take the only segment of a source that is new, or is being truncated.
         let are_all_online = !storage.directories.all().iter().any(LogDirectory::is_offline);
         let is_committed = |copy: &&MoveFolder| copy.is_copy() && self.retired().any(|it| it.id() == copy.id());
-        let committed = self.folders.iter().map(|(_, folder)| *folder).find(is_committed);
-        // After its move, only a follower loses all segments that way.
+        let committed = self.folders.iter().map(|it| it.folder).find(is_committed);
+        // After a move is committed, only a follower can lose all its segments, through a truncation.
         let may_follow = self.topic.image.partition(self.key.index).is_some_and(|it| it.replicas.len() > 1);
         let may_be_empty = committed.is_none() && (may_follow || self.retired().next().is_none());
         if found.is_empty() && are_all_online && may_be_empty {
@@ -133,9 +138,9 @@ impl Leftovers<'_> {
 
     async fn delete<S: Sys>(&self, sys: &S, storage: &NodeStorage, live: PathBuf) {
         tracing::info!(folder = %live.display(), "a move between data directories was interrupted; this is the log");
-        for (index, folder) in &self.folders {
+        for Leftover { disk, folder } in &self.folders {
             if folder.is_copy() {
-                storage.moves.note_interrupted(self.key, *index);
+                storage.moves.note_interrupted(self.key, *disk);
                 warn_if_left(folder, folder.delete(sys).await);
             } else if has_log(sys, &live, self.key).await.unwrap_or(false) {
                 warn_if_left(folder, folder.delete_with_mark(sys, &live).await);
@@ -147,7 +152,7 @@ impl Leftovers<'_> {
     }
 
     fn refuse(&self, storage: &NodeStorage, error: &io::Error) {
-        let folders = Vec::from_iter(self.folders.iter().map(|(_, folder)| folder.path().display().to_string()));
+        let folders = Vec::from_iter(self.folders.iter().map(|it| it.folder.path().display().to_string()));
         let refusal = format!(
             "an interrupted move between data directories has left {}, which may lack records, and {error}. Bring back \
              any missing disk, and start the broker again. Otherwise stop it, and move such folders out of the data \
@@ -155,10 +160,10 @@ impl Leftovers<'_> {
             folders.join(" and "),
             self.topic.partition_name(self.key.index)
         );
-        let first = self.folders[0].0;
-        // The directory that has the log in the end needs its offsets.
-        for (index, directory) in storage.directories.online() {
-            if index != first && directory.checkpoints.has(&self.topic.image.name, self.key.index) {
+        let first = self.folders[0].disk;
+        // Keep the checkpoint entries in every directory, because the operator may put the log into any of them.
+        for (disk, directory) in storage.directories.online() {
+            if disk != first && directory.checkpoints.has(&self.topic.image.name, self.key.index) {
                 directory.shared.duplicates.add((self.topic.image.name.to_string(), self.key.index));
             }
         }

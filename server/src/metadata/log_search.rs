@@ -16,14 +16,6 @@ use crate::catalog::{Catalog, Topic};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::{DiskId, Location, PartitionKey, has_log};
 
-struct Search<'a, S: ShardSys> {
-    shard: &'a Shard<S>,
-    /// The names in each data directory that could be read.
-    listings: Vec<(DiskId, BTreeSet<String>)>,
-    /// The first data directory that could not.
-    unreadable: Option<DiskId>,
-}
-
 /// Sets the location of every log of the first catalog.
 pub(super) async fn locate_logs<S: ShardSys>(shard: &Shard<S>, catalog: &Catalog) {
     let has_choice = shard.directories().of_partitions().count() > 1;
@@ -44,18 +36,34 @@ pub(super) async fn locate_logs<S: ShardSys>(shard: &Shard<S>, catalog: &Catalog
     }
 }
 
+struct Search<'a, S: ShardSys> {
+    shard: &'a Shard<S>,
+    /// The data directories that could be read.
+    listings: Vec<Listing>,
+    /// The first data directory that could not be read.
+    unreadable: Option<DiskId>,
+}
+
+/// The names in one data directory.
+struct Listing {
+    disk: DiskId,
+    names: BTreeSet<String>,
+}
+
 impl<'a, S: ShardSys> Search<'a, S> {
     async fn begin(shard: &'a Shard<S>) -> Self {
         let mut search = Self { shard, listings: Vec::new(), unreadable: None };
-        for (index, directory) in shard.directories().of_partitions() {
+        for (disk, directory) in shard.directories().of_partitions() {
             if !directory.is_offline() {
                 match shard.storage.open_files.retry(&shard.sys, || shard.sys.list(directory.path.clone())).await {
-                    Ok(entries) => search.listings.push((index, entries.into_iter().map(|it| it.name).collect_set())),
+                    Ok(entries) => search
+                        .listings
+                        .push(Listing { disk, names: entries.into_iter().map(|it| it.name).collect_set() }),
                     Err(error) => directory.take_offline(&error),
                 }
             }
             if directory.is_offline() {
-                search.unreadable.get_or_insert(index);
+                search.unreadable.get_or_insert(disk);
             }
         }
         search
@@ -86,7 +94,7 @@ impl<'a, S: ShardSys> Search<'a, S> {
                 for other in others {
                     directories[*other].shared.duplicates.add((topic.image.name.to_string(), key.index));
                 }
-                let folders = copies.iter().map(|index| directories[*index].path.join(&name).display().to_string());
+                let folders = copies.iter().map(|disk| directories[*disk].path.join(&name).display().to_string());
                 let refusal = format!(
                     "the partition has a log in {}; stop the broker, compare them with `corelane log dump`, and move \
                      all but one out of the data directories",
@@ -99,16 +107,16 @@ impl<'a, S: ShardSys> Search<'a, S> {
 
     /// The data directories that have the log. A folder without segments, or of a deleted topic, is no copy.
     async fn copies(&self, name: &str, key: PartitionKey) -> Vec<DiskId> {
-        let listed = self.listings.iter().filter(|(_, names)| names.contains(name));
-        let listed: Vec<DiskId> = listed.map(|(index, _)| *index).collect();
+        let listed = self.listings.iter().filter(|it| it.names.contains(name));
+        let listed: Vec<DiskId> = listed.map(|it| it.disk).collect();
         if listed.len() == 1 && self.unreadable.is_none() {
             return listed;
         }
         let mut copies = Vec::new();
-        for index in listed {
-            let root = &self.shard.directories()[index].path;
+        for disk in listed {
+            let root = &self.shard.directories()[disk].path;
             if has_log(&self.shard.sys, &root.join(name), key).await.unwrap_or(true) {
-                copies.push(index);
+                copies.push(disk);
             } else {
                 // Kafka does not start with two folders of one name.
                 super::first_publication::put_leftover_aside(&self.shard.sys, root, name).await;

@@ -24,6 +24,16 @@ use crate::sys::DirectoryEntry;
 const LOCK: &str = ".lock";
 const META_PROPERTIES: &str = "meta.properties";
 
+/// The result of [`acquire_all`].
+pub(super) struct AcquiredDirectories<S: ShardSys> {
+    /// The directory of the metadata log.
+    pub(super) first: AcquiredDirectory<S>,
+    /// The other directories that work.
+    pub(super) others: Vec<AcquiredDirectory<S>>,
+    /// All configured directories, including those that are offline.
+    pub(super) directories: LogDirectories,
+}
+
 /// A data directory that this node has locked and checked.
 pub(super) struct AcquiredDirectory<S: ShardSys> {
     pub(super) path: PathBuf,
@@ -58,7 +68,7 @@ impl<S: ShardSys> AcquiredDirectory<S> {
 
 /// Why a data directory was not acquired.
 enum AcquireError {
-    /// It does not fit this node, which only the operator can settle.
+    /// It belongs to another node, cluster or role, or is in use. The operator must resolve that.
     Refused(StartError),
     /// It cannot be read or written.
     Failed(StartError),
@@ -72,9 +82,7 @@ impl From<StartError> for AcquireError {
 
 /// Acquires the directory of the metadata log, and those others that work. The last stop counts as clean only if all
 /// of them agree, and no log has gone since.
-pub(super) async fn acquire_all<S: ShardSys>(
-    shard: &Shard<S>,
-) -> Result<(AcquiredDirectory<S>, Vec<AcquiredDirectory<S>>, LogDirectories), StartError> {
+pub(super) async fn acquire_all<S: ShardSys>(shard: &Shard<S>) -> Result<AcquiredDirectories<S>, StartError> {
     let first = acquire(shard, &shard.settings.data_directory).await;
     let mut first = first.map_err(|(AcquireError::Refused(error) | AcquireError::Failed(error))| error)?;
     let mut directories = vec![first.take_directory(&shard.settings)];
@@ -103,7 +111,35 @@ pub(super) async fn acquire_all<S: ShardSys>(
     if !agree || (first.cleanly_stopped.is_some() && lacks_folder(shard, &directories).await) {
         first.cleanly_stopped = None;
     }
-    failure.filter(|_| directories.ids().is_empty()).map_or(Ok((first, others, directories)), Err)
+    failure.filter(|_| directories.ids().is_empty()).map_or(Ok(AcquiredDirectories { first, others, directories }), Err)
+}
+
+/// Records this boot in the run file, so that the next start trusts the data written from now on. Every log must be
+/// recovered first. Otherwise a log whose recovery was interrupted or failed would later count as intact.
+pub(super) async fn note_recovered<S: ShardSys>(shard: &Shard<S>, root: &Path, run: &mut RunFile) -> io::Result<()> {
+    let logs = shard.checkpoint_offsets(shard.all_shards()).await;
+    let catalog = shard.catalog();
+    let directories = shard.directories();
+    let Some((disk, _)) = directories.online().find(|(_, directory)| directory.path == root) else { return Ok(()) };
+    let are_open = directories.logs_in(disk, &logs).iter().all(|log| log.availability == Availability::Open);
+    if !are_open || logs.len() < catalog.held_partitions() {
+        tracing::warn!("not every log could be recovered; the next start will check all of them again");
+        return Ok(());
+    }
+    run.boot_id.clone_from(&shard.settings.boot_id);
+    run.mount_id = shard.sys.mount_id(root.to_owned()).await;
+    run.write(&shard.sys, root).await
+}
+
+/// Removes the leftover directories of topics that were deleted before a crash.
+pub(super) async fn remove_deleted<S: ShardSys>(shard: &Shard<S>, root: &Path) -> io::Result<()> {
+    for entry in shard.sys.list(root.to_owned()).await? {
+        let stage = PartitionDirectory::parse(&entry.name).map(|directory| directory.stage);
+        if entry.is_directory && matches!(stage, Some(DirectoryStage::Deleted(_))) {
+            remove_tree(&shard.sys, root.join(entry.name)).await?;
+        }
+    }
+    Ok(())
 }
 
 fn offline_directory(path: &Path, error: &StartError) -> LogDirectory {
@@ -155,7 +191,8 @@ fn check_same_node<S: ShardSys>(
 /// Locks a data directory, and checks that it fits this node's id and role.
 async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<AcquiredDirectory<S>, AcquireError> {
     let sys = &shard.sys;
-    let (config, is_of_cluster) = (&shard.settings.config, !shard.has_controller());
+    let config = &shard.settings.config;
+    let is_of_cluster = !shard.has_controller();
     let broken = |error: &io::Error| {
         let message = format!("the data directory {} cannot be used: {}", root.display(), WithRemedy(error));
         AcquireError::Failed(StartError(message))
@@ -273,26 +310,10 @@ fn shows_use(entry: &DirectoryEntry) -> bool {
         || PartitionDirectory::parse(&entry.name).is_some_and(|folder| folder.topic != METADATA_TOPIC_NAME)
 }
 
-/// Records this boot in the run file, so that the next start trusts the data written from now on. Every log must be
-/// recovered first. Otherwise a log whose recovery was interrupted or failed would later count as intact.
-pub(super) async fn note_recovered<S: ShardSys>(shard: &Shard<S>, root: &Path, run: &mut RunFile) -> io::Result<()> {
-    let logs = shard.checkpoint_offsets(shard.all_shards()).await;
-    let catalog = shard.catalog();
-    let directories = shard.directories();
-    let Some((index, _)) = directories.online().find(|(_, directory)| directory.path == root) else { return Ok(()) };
-    let are_open = directories.logs_in(index, &logs).iter().all(|log| log.availability == Availability::Open);
-    if !are_open || logs.len() < catalog.held_partitions() {
-        tracing::warn!("not every log could be recovered; the next start will check all of them again");
-        return Ok(());
-    }
-    run.boot_id.clone_from(&shard.settings.boot_id);
-    run.mount_id = shard.sys.mount_id(root.to_owned()).await;
-    run.write(&shard.sys, root).await
-}
-
 /// Rejects a directory without `meta.properties`.
 async fn refuse_unformatted<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<(), StartError> {
-    let (path, settings) = (root.join(META_PROPERTIES), &shard.settings);
+    let path = root.join(META_PROPERTIES);
+    let settings = &shard.settings;
     let holds_cluster = shard.has_controller() && settings.config.takes_members() && root == settings.data_directory;
     match shard.sys.read_file(path.clone()).await {
         Ok(Some(_)) => Ok(()),
@@ -324,7 +345,8 @@ async fn refuse_other_role<S: ShardSys>(shard: &Shard<S>, root: &Path, run: &Run
     let state = QuorumState::parse(&read_text(&shard.sys, quorum_state).await?);
     let leader = state.ok().and_then(|state| state.leader);
     let led_itself = leader == Some(meta.node_id);
-    let (is_first, root) = (root == shard.settings.data_directory, root.display());
+    let is_first = root == shard.settings.data_directory;
+    let root = root.display();
     let config = &shard.settings.config;
     // Kafka writes no run file, and its directories need no relocation.
     let needs_relocation = is_first && !run.boot_id.is_empty() && !run.is_relocated;
@@ -334,7 +356,7 @@ async fn refuse_other_role<S: ShardSys>(shard: &Shard<S>, root: &Path, run: &Run
             "{root} holds the cluster of a single node, whose topics another cluster cannot take over; name an empty \
              directory with log.dirs and run `corelane format`, or go on as a single node with process.roles=broker,controller"
         ))),
-        // With other controllers, its log decides whether it votes.
+        // In a quorum of several controllers, the metadata log decides whether this node is a voter.
         Some(_) if leads_alone && (run.is_of_cluster || (leader.is_some() && !led_itself)) => Err(StartError(format!(
             "{root} belongs to a node of the cluster {}; set process.roles=broker or name its controllers, or name another directory with log.dirs",
             meta.cluster_id
@@ -442,15 +464,4 @@ async fn load_or_create_identity<S: ShardSys>(shard: &Shard<S>, root: &Path) -> 
     let text = Bytes::from(meta.to_text());
     sys.replace_file(&path, text).await.map_err(|error| failed(&path, "cannot be written", &error))?;
     Ok(meta)
-}
-
-/// Removes the leftover directories of topics that were deleted before a crash.
-pub(super) async fn remove_deleted<S: ShardSys>(shard: &Shard<S>, root: &Path) -> io::Result<()> {
-    for entry in shard.sys.list(root.to_owned()).await? {
-        let stage = PartitionDirectory::parse(&entry.name).map(|directory| directory.stage);
-        if entry.is_directory && matches!(stage, Some(DirectoryStage::Deleted(_))) {
-            remove_tree(&shard.sys, root.join(entry.name)).await?;
-        }
-    }
-    Ok(())
 }

@@ -1,4 +1,5 @@
-//! Watches the free space of each data directory for its floor, and keeps its [reserve file](reserve_file) filled.
+//! Compares the free space of each data directory with its minimum, and keeps its [reserve file](refill_reserve)
+//! filled.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -8,18 +9,18 @@ use corelane_core::config::FLOOR_SETTING;
 use corelane_core::limits::{HOUSEKEEPING_INTERVAL_MS, RESUME_INTERVAL_MS};
 
 use crate::shard::{Shard, ShardSys};
-use crate::storage::{DiskId, LogDirectory, reserve_file};
+use crate::storage::{DiskId, LogDirectory, refill_reserve};
 
 /// Fills the reserve files. Each directory then gets its own task, so that a disk that hangs delays no other.
 pub(super) async fn reserve_and_watch<S: ShardSys>(shard: &Rc<Shard<S>>) {
-    for (index, _) in shard.directories().online() {
-        check(shard, index, true).await;
-        shard.sys.spawn("disk space", watch(Rc::clone(shard), index));
+    for (disk, _) in shard.directories().online() {
+        check(shard, disk, true).await;
+        shard.sys.spawn("disk space", watch(Rc::clone(shard), disk));
     }
 }
 
-async fn watch<S: ShardSys>(shard: Rc<Shard<S>>, index: DiskId) {
-    let directory = &shard.directories()[index];
+async fn watch<S: ShardSys>(shard: Rc<Shard<S>>, disk: DiskId) {
+    let directory = &shard.directories()[disk];
     let mut is_logged_below = false;
     loop {
         if directory.is_below_floor() != is_logged_below {
@@ -34,7 +35,7 @@ async fn watch<S: ShardSys>(shard: Rc<Shard<S>>, index: DiskId) {
             return;
         }
         // Two threads that change the length at once can leave a hole.
-        check(&shard, index, was_full).await;
+        check(&shard, disk, was_full).await;
     }
 }
 
@@ -50,9 +51,9 @@ fn log_floor(directory: &LogDirectory, is_below: bool) {
     }
 }
 
-async fn check<S: ShardSys>(shard: &Shard<S>, index: DiskId, may_have_holes: bool) {
+async fn check<S: ShardSys>(shard: &Shard<S>, disk: DiskId, may_have_holes: bool) {
     let start = Arc::clone(&shard.catalog().start);
-    let directory = &shard.directories()[index];
+    let directory = &shard.directories()[disk];
     // Order: the measurement may miss the appends that are counted from now on.
     let counted_bytes = directory.shared.floor.counted_bytes();
     let Ok(space) = shard.sys.disk_space(directory.path.clone()).await else { return };
@@ -61,12 +62,12 @@ async fn check<S: ShardSys>(shard: &Shard<S>, index: DiskId, may_have_holes: boo
         let floor_bytes = shard.catalog().broker.floor_bytes(space.total_bytes);
         directory.shared.floor.measured(floor_bytes, space.usable_bytes, counted_bytes);
     }
-    // This shard stands for all, because a count in the metadata would walk over the whole cluster.
-    let partitions = (shard.storage.disk(index).logs() + 1) * usize::from(shard.sys.shards());
-    // Those that were placed by load may all lie on other shards.
+    // Estimate the number of partitions from this shard. An exact count would scan the whole cluster's metadata.
+    let partitions = (shard.storage.disk(disk).logs() + 1) * usize::from(shard.sys.shards());
+    // Partitions that were placed by load may all be on other shards.
     let partitions = partitions + start.recorded_loads.len();
     let fills_holes = may_have_holes && !space.is_full();
-    if let Err(error) = reserve_file::refill(&shard.sys, &directory.path, partitions, space, fills_holes).await {
+    if let Err(error) = refill_reserve(&shard.sys, &directory.path, partitions, space, fills_holes).await {
         tracing::debug!(path = %directory.path.display(), %error, "the reserve file could not be filled");
     }
 }

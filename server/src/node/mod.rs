@@ -43,7 +43,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use corelane_core::base::{ShardId, Uuid};
 use corelane_core::limits::{CHECKPOINT_INTERVAL_MS, HOUSEKEEPING_INTERVAL_MS, LOAD_HALF_LIFE_MS, RESUME_INTERVAL_MS};
 
-use self::data_directory::{acquire_all, note_recovered, remove_deleted};
+use self::data_directory::{AcquiredDirectories, acquire_all, note_recovered, remove_deleted};
 use self::listeners::{OpenListener, accept_all, listen};
 use self::metrics_queries::answer_queries;
 use crate::catalog::StartFacts;
@@ -168,7 +168,7 @@ async fn lead<S: ShardSys>(
     let (shard, node) = (&connections.shard, connections.services.node());
     let (root, config, control) = (shard.settings.data_directory.clone(), &shard.settings.config, shard.sys.control());
     let mut stopped = pin!(first_of(stop, stop_requested(shard)));
-    let (mut first, mut others, directories) = acquire_all(shard).await?;
+    let AcquiredDirectories { mut first, mut others, directories } = acquire_all(shard).await?;
     let listeners = listen(shard, config.broker_listeners()).await?;
     let facts = Arc::new(StartFacts {
         hash_key: shard.sys.random(),
@@ -257,11 +257,11 @@ fn start_tasks<S: ShardSys>(connections: &Rc<Connections<S>>, listeners: Vec<Ope
     if shard.settings.config.is_broker && shard.settings.config.takes_members() {
         shard.sys.spawn_as(Class::Background, "clock comparison", clock_comparison::run(Rc::clone(shard)));
     }
-    for (index, _) in shard.directories().online() {
-        shard.sys.spawn("checkpoints", write_checkpoints(Rc::clone(services), index));
+    for (disk, _) in shard.directories().online() {
+        shard.sys.spawn("checkpoints", write_checkpoints(Rc::clone(services), disk));
         // The metadata log notices a failure of its own directory.
-        if index != DiskId::METADATA {
-            shard.sys.spawn("directory probe", probe_directory(Rc::clone(shard), index));
+        if disk != DiskId::METADATA {
+            shard.sys.spawn("directory probe", probe_directory(Rc::clone(shard), disk));
         }
     }
     for listener in shard.settings.config.broker_listeners() {
@@ -283,22 +283,22 @@ async fn log_stats_on_signal<S: ShardSys>(shard: Rc<Shard<S>>) {
 }
 
 /// Writes the checkpoints now and then, so that a start after a crash of the machine has less to check.
-async fn write_checkpoints<S: ShardSys>(services: Rc<Services<S>>, index: DiskId) {
+async fn write_checkpoints<S: ShardSys>(services: Rc<Services<S>>, disk: DiskId) {
     let shard = &services.shard;
     while !shard.stopping.get() {
         shard.sys.sleep_until(shard.sys.now().plus_ms(CHECKPOINT_INTERVAL_MS)).await;
-        if let Err(error) = services.node().checkpoint_writer.write(index, CheckpointScope::All).await
+        if let Err(error) = services.node().checkpoint_writer.write(disk, CheckpointScope::All).await
             && !shard.stopping.get()
         {
-            let path = shard.directories()[index].path.display().to_string();
+            let path = shard.directories()[disk].path.display().to_string();
             tracing::warn!(%path, %error, "checkpoints could not be written; a recovery will take longer");
         }
     }
 }
 
-async fn probe_directory<S: ShardSys>(shard: Rc<Shard<S>>, index: DiskId) {
+async fn probe_directory<S: ShardSys>(shard: Rc<Shard<S>>, disk: DiskId) {
     while !shard.stopping.get() {
-        shard.directories()[index].check(&shard.sys).await;
+        shard.directories()[disk].check(&shard.sys).await;
         shard.sys.sleep_until(shard.sys.now().plus_ms(RESUME_INTERVAL_MS)).await;
     }
 }
@@ -318,9 +318,9 @@ fn check_directories<S: ShardSys>(services: &Services<S>, logs: &[Rc<PartitionLo
     let shard = &services.shard;
     let session_ms = shard.settings.session_ms();
     let mut failing = vec![FailingLogs::default(); shard.disk_ids().count()];
-    let mut count = |index: DiskId, is_broken: bool| {
-        failing[index.index()].all += 1;
-        failing[index.index()].broken += usize::from(is_broken);
+    let mut count = |disk: DiskId, is_broken: bool| {
+        failing[disk.index()].all += 1;
+        failing[disk.index()].broken += usize::from(is_broken);
     };
     // A log that is refused for its content says nothing about the device. Only its own partition is handed over.
     for log in logs.iter().filter(|log| !log.is_refused()) {

@@ -18,7 +18,7 @@ use crate::shard::calls::{
     Read, RecordTimes, RenewTokenKeys, Reply, ReportLogs, RunMove, Segments, ServingCall, ShareState, ShareWaits,
     TakeStartFacts, TakeTokenKeys, Transaction, WriteCheckpoints, WriteMarkers,
 };
-use crate::storage::{SegmentsItem, producers, read, segment_offsets};
+use crate::storage::{SegmentsItem, read};
 use crate::task_sync::{all_of, collect_paced, each_paced};
 use crate::tiering::log_start::record_log_start;
 
@@ -70,7 +70,7 @@ pub(super) fn serve<S: ShardSys>(
             each_paced(&shard.sys, items.into_iter().map(|item| services.leading.list_offset(item))).await
         },
         Segments(Segments(items)) => {
-            let find = |item: SegmentsItem| segment_offsets(shard.partitions.in_role(item.partition), item);
+            let find = |item: SegmentsItem| read::segment_offsets(shard.partitions.in_role(item.partition), item);
             each_paced(&shard.sys, items.into_iter().map(find)).await
         },
         EpochEnds(EpochEnds(items)) => {
@@ -90,7 +90,7 @@ pub(super) fn serve<S: ShardSys>(
         },
         Producers(Producers(keys, account)) => {
             let logs = keys.into_iter().map(|key| shard.partitions.get(key).filter(|_| account.is_open()));
-            let charged = logs.map(|log| producers(&*log?, |bytes| account.charge(bytes)));
+            let charged = logs.map(|log| log?.describe_producers( |bytes| account.charge(bytes)));
             collect_paced(&shard.sys, charged).await
         },
         AwaitLogs(AwaitLogs(keys)) => shard.partitions.count_failed_openings(&keys).await,

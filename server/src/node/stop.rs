@@ -54,7 +54,7 @@ pub(super) async fn close<S: ShardSys>(shard: &Shard<S>, node: &NodeServices<S>)
     close_directories(shard, &logs, &errors, CleanShutdown { broker_epoch }).await
 }
 
-/// The error names each directory that could not be closed.
+/// Records a clean stop in each online directory. The error names those for which that failed.
 async fn close_directories<S: ShardSys>(
     shard: &Shard<S>,
     logs: &[CheckpointOffsets],
@@ -62,10 +62,10 @@ async fn close_directories<S: ShardSys>(
     clean: CleanShutdown,
 ) -> Result<(), StartError> {
     let mut failures = Vec::new();
-    for (index, directory) in shard.directories().online() {
-        let closed = match errors.iter().find(|error| error.disk == index) {
+    for (disk, directory) in shard.directories().online() {
+        let closed = match errors.iter().find(|error| error.disk == disk) {
             Some(error) => Err(io::Error::other(error.to_string())),
-            None => close_directory(shard, directory, &shard.directories().logs_in(index, logs), clean).await,
+            None => close_directory(shard, directory, &shard.directories().logs_in(disk, logs), clean).await,
         };
         failures.extend(closed.err().map(|error| failed(&directory.path, UNCLEAN, &error).0));
     }
@@ -92,9 +92,9 @@ async fn close_directory<S: ShardSys>(
     shard.storage.open_files.retry(sys, || reserve.replace_file(&path, Bytes::from(clean.to_text()))).await
 }
 
-/// A clean-shutdown file would make the next start skip logs that were not recovered since the last crash.
+/// Fails if any log was not recovered since the last crash. A clean-shutdown file would make the next start skip it.
 ///
-/// The error names a full disk only if room is all that these logs lack.
+/// The error names a full disk only if that is the cause for all these logs.
 fn check_recovered(unrecovered: usize, without_space: usize) -> io::Result<()> {
     if unrecovered == 0 {
         return Ok(());

@@ -136,7 +136,7 @@ impl<S: ShardSys> RemoteMetadata<S> {
                 let wanted = replay.histories.iter().filter(|(key, ..)| catalog.has_partition(*key));
                 let newest = wanted.filter_map(|(key, topic, history)| {
                     let segment = history.segments().rfind(|it| it.state == SegmentState::CopyFinished)?;
-                    Some((topic.to_string(), key, Arc::clone(segment)))
+                    Some(SampledSegment { topic: topic.to_string(), partition: key, segment: Arc::clone(segment) })
                 });
                 sample.extend(newest.take(REMOTE_SAMPLE_SEGMENTS_MAX - sample.len()));
             });

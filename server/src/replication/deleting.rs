@@ -5,7 +5,8 @@ use corelane_core::protocol::ErrorCode;
 
 use super::roles::Leading;
 use crate::shard::ShardSys;
-use crate::storage::{DeleteRecordsItem, PartitionKey, retention};
+use crate::storage::PartitionKey;
+use crate::storage::retention::{self, DeleteRecordsItem};
 use crate::task_sync::{Either, first_of};
 
 impl<S: ShardSys> Leading<S> {

@@ -14,7 +14,7 @@ use super::roles::Leading;
 use crate::shard::ShardSys;
 use crate::shard::calls::AlterPartition;
 use crate::storage::{
-    ListItem, ListResult, ListTarget, OnProgress, PartitionKey, PartitionLog, ReadItem, ReadResult, State, list_offset,
+    ListItem, ListResult, ListTarget, OnProgress, PartitionKey, PartitionLog, ReadItem, ReadResult, State, read,
 };
 use crate::task_sync::first_of;
 
@@ -182,7 +182,7 @@ impl<S: ShardSys> Leading<S> {
     pub(crate) async fn list_offset(&self, item: ListItem) -> ListResult {
         let log = self.shard.partitions.in_role(item.partition);
         let is_behind = !item.is_follower && self.may_be_behind(item.partition);
-        let found = list_offset(log, item).await;
+        let found = read::list_offset(log, item).await;
         let depends_on_end = item.target == ListTarget::Latest || found.offset < Offset(0);
         if is_behind && depends_on_end && found.error.is_none() {
             let error = ErrorCode::OFFSET_NOT_AVAILABLE;

@@ -27,7 +27,7 @@ use corelane_core::compact::CompactCollect;
 use crate::shard::calls::GetCheckpointOffsets;
 use crate::shard::errors::CheckpointError;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::{CheckpointOffsets, CheckpointScope, CheckpointTexts, DiskId, LogName, checkpoints};
+use crate::storage::{CheckpointOffsets, CheckpointScope, CheckpointTexts, DiskId, LogName, lower_checkpoints};
 use crate::sys::Class;
 use crate::task_sync::{GroupCommit, Mutex, MutexGuard, Signal, all_of};
 
@@ -35,7 +35,7 @@ use crate::task_sync::{GroupCommit, Mutex, MutexGuard, Signal, all_of};
 pub(crate) struct CheckpointWriter<S: ShardSys> {
     shard: Rc<Shard<S>>,
     directories: Vec<DirectoryFiles>,
-    /// The start has opened its logs. A write before that would drop the entries of the others.
+    /// The node has opened its logs. An earlier write would drop the entries of the logs that were not open yet.
     are_logs_opened: Cell<bool>,
     logs_opened: Signal,
 }
@@ -127,7 +127,7 @@ impl<S: ShardSys> CheckpointWriter<S> {
         if ends.is_empty() {
             return Ok(());
         }
-        let lower = || checkpoints::lower(&self.shard.sys, &self.shard.directories()[directory].path, &ends);
+        let lower = || lower_checkpoints(&self.shard.sys, &self.shard.directories()[directory].path, &ends);
         self.shard.storage.open_files.retry(&self.shard.sys, lower).await?;
         files.highest.borrow_mut().extend(ends);
         Ok(())

@@ -1,8 +1,8 @@
 //! The background tasks for retention, compaction and the expiry of producers.
 //!
-//! A shard has the first two for each data directory, so that a failed disk does not hold up the others. Each task
-//! handles one log at a time. None blocks requests: opens, uncached reads, syncs and renames run off the shard, and a
-//! helper thread scans the records.
+//! A shard runs retention and compaction separately for each data directory, so that a failed disk does not hold up the
+//! others. Each task handles one log at a time. None blocks requests: opens, uncached reads, syncs and renames run off
+//! the shard, and a helper thread scans the records.
 
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -16,9 +16,8 @@ use crate::replication::compaction::cleaned_by_others;
 use crate::shard::calls::WriteCheckpoints;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::{
-    CheckpointScope, CleaningLimits, DirtyLog, DiskId, PartitionLog, compaction, cut_records, key_bytes_for, retention,
-};
+use crate::storage::compaction::{self, CleaningLimits, DirtyLog, key_bytes_for};
+use crate::storage::{CheckpointScope, DiskId, PartitionLog, cut_records, retention};
 
 /// Periodically deletes segments that exceed the retention limits or lie below the log start offset.
 pub(crate) async fn retain<S: ShardSys>(services: Rc<Services<S>>, directory: DiskId) {
@@ -38,7 +37,31 @@ pub(crate) async fn retain<S: ShardSys>(services: Rc<Services<S>>, directory: Di
     }
 }
 
-/// Waits for `ms`, or only a moment while the disk is full. The logs that fill it may not be those that wait for room.
+/// Compacts logs until the node stops.
+pub(crate) async fn clean<S: ShardSys>(services: Rc<Services<S>>, directory: DiskId) {
+    let shard = &services.shard;
+    while !shard.stopping.get() {
+        let config = shard.catalog().broker.log_cleanup();
+        let backoff_ms = config.cleaner_backoff_ms.max(1);
+        let soonest = shard.sys.now().plus_ms(backoff_ms.min(CLEANER_ROUND_MS_MIN));
+        let has_cleaned = config.cleans && clean_round(&services, directory, &config).await;
+        shard.sys.sleep_until(if has_cleaned { soonest } else { shard.sys.now().plus_ms(backoff_ms) }).await;
+    }
+}
+
+/// Periodically forgets the producers that were silent for too long.
+pub(crate) async fn expire_producers<S: ShardSys>(shard: Rc<Shard<S>>) {
+    loop {
+        shard.sys.sleep_until(shard.sys.now().plus_ms(PRODUCER_ROUND_MS)).await;
+        shard.node().storage.producer_total.allow_warning();
+        for (_, log) in &shard.partitions.all() {
+            shard.sys.pace_small_step().await;
+            log.expire_producers().await;
+        }
+    }
+}
+
+/// Waits for `ms`, or only briefly while the disk is full: retention of any log may free the space that another needs.
 async fn await_retention<S: ShardSys>(shard: &Shard<S>, directory: DiskId, ms: u64) {
     let due = shard.sys.now().plus_ms(ms);
     loop {
@@ -58,18 +81,6 @@ async fn retain_log<S: ShardSys>(services: &Services<S>, log: &Rc<PartitionLog<S
     }
     services.following.report_log_start(log);
     cut_records::expire(log).await;
-}
-
-/// Compacts logs until the node stops.
-pub(crate) async fn clean<S: ShardSys>(services: Rc<Services<S>>, directory: DiskId) {
-    let shard = &services.shard;
-    while !shard.stopping.get() {
-        let config = shard.catalog().broker.log_cleanup();
-        let backoff_ms = config.cleaner_backoff_ms.max(1);
-        let soonest = shard.sys.now().plus_ms(backoff_ms.min(CLEANER_ROUND_MS_MIN));
-        let has_cleaned = config.cleans && clean_round(&services, directory, &config).await;
-        shard.sys.sleep_until(if has_cleaned { soonest } else { shard.sys.now().plus_ms(backoff_ms) }).await;
-    }
 }
 
 /// Cleans the logs that are due, the dirtiest first. They share the search and the checkpoint, which both visit all
@@ -151,18 +162,6 @@ async fn dirty_logs<S: ShardSys>(shard: &Shard<S>, directory: DiskId) -> Vec<(We
         b.is_overdue.cmp(&a.is_overdue).then(b.cleanable.dirty_ratio.total_cmp(&a.cleanable.dirty_ratio))
     });
     found
-}
-
-/// Periodically forgets the producers that were silent for too long.
-pub(crate) async fn expire_producers<S: ShardSys>(shard: Rc<Shard<S>>) {
-    loop {
-        shard.sys.sleep_until(shard.sys.now().plus_ms(PRODUCER_ROUND_MS)).await;
-        shard.node().storage.producer_total.allow_warning();
-        for (_, log) in &shard.partitions.all() {
-            shard.sys.pace_small_step().await;
-            log.expire_producers().await;
-        }
-    }
 }
 
 async fn logs_in<S: ShardSys>(shard: &Shard<S>, directory: DiskId) -> Vec<Rc<PartitionLog<S>>> {

@@ -14,13 +14,13 @@ use std::rc::Rc;
 use corelane_core::log::names::DirectoryStage;
 
 use super::Services;
-use super::log_opening::Opened;
+use super::log_opening::{OpenError, Opened};
 use super::slow_logs::{class_for, in_paced_task, while_progressing};
 use crate::catalog::{Catalog, Topic};
 use crate::shard::ShardSys;
 use crate::shard::partitions::{OpenFailure, UnopenedLog};
 use crate::storage::{
-    DiskId, Fate, LogDirectories, PartitionKey, PartitionLog, State, is_unusable_log, remove_tree, retire_refused,
+    DiskId, Fate, LogDirectories, PartitionKey, PartitionLog, State, remove_tree, retire_refused, unusable,
 };
 use crate::sys::Class;
 
@@ -47,8 +47,8 @@ impl<S: ShardSys> Files<S> {
     fn refused(directories: &LogDirectories, disk: DiskId, topic: &Topic, key: PartitionKey) -> Self {
         let name = (topic.image.name.to_string(), key.index);
         let mut roots = Vec::new();
-        for (index, directory) in directories.online() {
-            if index == disk || directory.shared.duplicates.contains(&name) {
+        for (other, directory) in directories.online() {
+            if other == disk || directory.shared.duplicates.contains(&name) {
                 directory.shared.duplicates.remove(&name);
                 roots.push(directory.path.clone());
             }
@@ -63,7 +63,7 @@ impl<S: ShardSys> Services<S> {
         Rc::clone(self).delete_all(self.begin_deletions(before, keys, false).await).await;
     }
 
-    /// As [`delete_logs`](Self::delete_logs), for replicas that have moved away. It does not wait for the disk.
+    /// Deletes the logs of replicas that have moved away, without waiting for the disk.
     pub(super) async fn delete_in_background(self: &Rc<Self>, before: &Catalog, keys: Vec<PartitionKey>) {
         let gone = self.begin_deletions(before, keys, true).await;
         if !gone.is_empty() {
@@ -134,7 +134,9 @@ impl<S: ShardSys> Services<S> {
         self.shard.node().storage.locations.remove(key);
         let files = match opened {
             Ok(log) => self.close_files(log),
-            Err((disk, error)) if is_unusable_log(&error) => Files::refused(self.shard.directories(), disk, topic, key),
+            Err(OpenError { disk, error }) if unusable::is_unusable_log(&error) => {
+                Files::refused(self.shard.directories(), disk, topic, key)
+            }
             Err(_) => Files::Unopened,
         };
         let name = topic.partition_name(key.index);
@@ -155,11 +157,11 @@ impl<S: ShardSys> Services<S> {
         let mut renamed = Vec::new();
         match files {
             Files::Open(log) => {
-                let index = log.disk();
+                let disk = log.disk();
                 let is_awaited =
                     || self.shard.catalog().topic_by_name(&log.topic).is_some_and(|it| it.image.id != key.topic);
                 let retired = log.retire(self.shard.partitions.error_for_absent(key), fate);
-                renamed.push(self.watch_folder(index, is_awaited, retired).await);
+                renamed.push(self.watch_folder(disk, is_awaited, retired).await);
             }
             Files::Refused { roots, topic } => {
                 for root in roots {

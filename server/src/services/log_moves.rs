@@ -17,7 +17,7 @@ use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::{
     CheckpointScope, DiskId, Location, LogCopy, LogDirectory, LogMove, MoveError, MoveFolder, MoveId, NodeStorage,
-    PartitionLog, State, SwitchError, begin_move,
+    PartitionLog, State, SwitchError,
 };
 use crate::sys::Class;
 use crate::task_sync::first_of;
@@ -49,8 +49,8 @@ pub(crate) async fn request<S: ShardSys>(shard: &Rc<Shard<S>>, call: MoveLog) ->
         storage.moves.update(id, &|it| it.rate = rate);
         return Ok(());
     }
-    check_ends(&log, &storage.directories[log.disk()], directory)?;
-    let needed_bytes = size_of_log(&log).0 + storage.moves.incoming_bytes(target) + MOVE_MARGIN_BYTES;
+    check_movable(&log, &storage.directories[log.disk()], directory)?;
+    let needed_bytes = size_of_log(&log).bytes + storage.moves.incoming_bytes(target) + MOVE_MARGIN_BYTES;
     if space.ok_or(MoveError::Offline)?.usable_bytes.saturating_sub(directory.floor_bytes()) < needed_bytes {
         return Err(MoveError::NoRoom);
     }
@@ -58,7 +58,7 @@ pub(crate) async fn request<S: ShardSys>(shard: &Rc<Shard<S>>, call: MoveLog) ->
     Ok(())
 }
 
-/// Begins the copies again that a crash has interrupted.
+/// Restarts the moves that a crash has interrupted.
 pub(crate) async fn resume<S: ShardSys>(shard: &Shard<S>) {
     let catalog = shard.catalog();
     for (key, target) in shard.node().storage.moves.take_interrupted() {
@@ -70,12 +70,31 @@ pub(crate) async fn resume<S: ShardSys>(shard: &Shard<S>) {
     }
 }
 
+/// Runs a move. Returns once the log is in its target, or the move has failed or was cancelled.
+pub(crate) async fn run<S: ShardSys>(shard: &Rc<Shard<S>>, id: MoveId) {
+    // The previous move of this log may not have deleted its source folder yet.
+    shard.partitions.moves.ended(&id.key).await;
+    let storage = &shard.node().storage;
+    let wanted = storage.moves.pending(id.key).filter(|(current, _)| *current == id);
+    let Some((log, (_, LogMove { source, target, bytes, .. }))) = shard.partitions.get(id.key).zip(wanted) else {
+        return storage.moves.end(id);
+    };
+    shard.partitions.moves.begin(id.key);
+    let running = Move { shard: Rc::clone(shard), storage: Arc::clone(storage), log, id, source, target };
+    tracing::info!(partition = %running.log.name, from = %running.source().path.display(),
+        to = %running.target().path.display(), bytes, "moving a log to another data directory");
+    match running.copy_until_switched().await {
+        Some(retired) => shard.sys.spawn_as(Class::Background, "moved log", running.delete_source(retired)),
+        None => running.end(),
+    }
+}
+
 fn warn_of_failure(partition: &str, target: &LogDirectory, error: &dyn std::fmt::Display) {
     tracing::warn!(%partition, to = %target.path.display(), %error,
         "move to another data directory given up; the log stays where it is");
 }
 
-fn check_ends<S: ShardSys>(
+fn check_movable<S: ShardSys>(
     log: &PartitionLog<S>,
     source: &LogDirectory,
     target: &LogDirectory,
@@ -92,15 +111,23 @@ fn check_ends<S: ShardSys>(
     }
 }
 
-/// The bytes and the offsets of a log.
-fn size_of_log<S: ShardSys>(log: &PartitionLog<S>) -> (u64, u64) {
+struct LogSize {
+    bytes: u64,
+    /// The number of offsets in the local segments.
+    offsets: u64,
+}
+
+fn size_of_log<S: ShardSys>(log: &PartitionLog<S>) -> LogSize {
     let machine = log.machine();
-    (machine.segments().iter().map(|it| it.bytes).sum(), (machine.log_end() - machine.local_start()).unsigned_abs())
+    LogSize {
+        bytes: machine.segments().iter().map(|it| it.bytes).sum(),
+        offsets: (machine.log_end() - machine.local_start()).unsigned_abs(),
+    }
 }
 
 fn enqueue<S: ShardSys>(shard: &Rc<Shard<S>>, log: &PartitionLog<S>, target: DiskId, rate: Option<u64>) {
     let storage = &shard.node().storage;
-    let (bytes, offsets) = size_of_log(log);
+    let LogSize { bytes, offsets } = size_of_log(log);
     let source = log.disk();
     let owner = shard.sys.shard();
     let new = LogMove { owner, source, target, rate, bytes, copied_bytes: 0, offsets, is_switched: false };
@@ -131,25 +158,6 @@ async fn watch<S: ShardSys>(shard: &Rc<Shard<S>>, id: MoveId) {
                 "a move between data directories waits for a disk; moves to other directories go first");
             run_queue(shard);
         }
-    }
-}
-
-/// Returns once the log is in its target, or the move has ended without that.
-pub(crate) async fn run<S: ShardSys>(shard: &Rc<Shard<S>>, id: MoveId) {
-    // The last move of this log may still have its source.
-    shard.partitions.moves.ended(&id.key).await;
-    let storage = &shard.node().storage;
-    let wanted = storage.moves.pending(id.key).filter(|(current, _)| *current == id);
-    let Some((log, (_, LogMove { source, target, bytes, .. }))) = shard.partitions.get(id.key).zip(wanted) else {
-        return storage.moves.end(id);
-    };
-    shard.partitions.moves.begin(id.key);
-    let running = Move { shard: Rc::clone(shard), storage: Arc::clone(storage), log, id, source, target };
-    tracing::info!(partition = %running.log.name, from = %running.source().path.display(),
-        to = %running.target().path.display(), bytes, "moving a log to another data directory");
-    match running.copy_until_switched().await {
-        Some(retired) => shard.sys.spawn_as(Class::Background, "moved log", running.delete_source(retired)),
-        None => running.end(),
     }
 }
 
@@ -186,18 +194,19 @@ impl<S: ShardSys> Move<S> {
         if self.shard.stopping.get() {
             return Err(io::Error::other("the broker stops; ask for the move again after its start"));
         }
-        check_ends(&self.log, self.source(), self.target()).map_err(io::Error::other)?;
+        check_movable(&self.log, self.source(), self.target()).map_err(io::Error::other)?;
         self.entry().ok_or_else(|| io::ErrorKind::Interrupted.into())
     }
 
-    /// Returns the retired source.
+    /// Copies the log and switches to the copy. Returns the renamed source folder, or `None` if the move did not
+    /// succeed.
     async fn copy_until_switched(&self) -> Option<MoveFolder> {
         let sys = &self.shard.sys;
         let error = loop {
             if let Err(error) = self.check() {
                 break error;
             }
-            if let Err(error) = sys.run_as(Class::Light, begin_move(&self.log)).await {
+            if let Err(error) = sys.run_as(Class::Light, LogCopy::begin_move(&self.log)).await {
                 self.log.end_move();
                 break error;
             }
@@ -263,7 +272,7 @@ impl<S: ShardSys> Move<S> {
         loop {
             let pass_bytes = copy.due_bytes();
             while let Some(piece_bytes) = copy.step().await? {
-                let (bytes, offsets) = size_of_log(&self.log);
+                let LogSize { bytes, offsets } = size_of_log(&self.log);
                 let copied_bytes = copy.copied_bytes();
                 self.storage.moves.update(self.id, &|it| *it = LogMove { bytes, copied_bytes, offsets, ..*it });
                 paid_until = self.throttle(paid_until, piece_bytes).await?;
@@ -278,7 +287,8 @@ impl<S: ShardSys> Move<S> {
         }
     }
 
-    /// Waits for the time that `bytes` cost from `since` on, and returns its end. The rate may change meanwhile.
+    /// Waits until the rate limit allows `bytes` to have been copied after `since`, and returns that time. The rate may
+    /// change meanwhile.
     async fn throttle(&self, since: Monotonic, bytes: u64) -> io::Result<Monotonic> {
         loop {
             let rates = [self.check()?.rate, self.shard.catalog().broker.replication_rates.log_dirs];

@@ -30,19 +30,27 @@ use crate::shard::ShardSys;
 use crate::shard::calls::LowerCheckpoints;
 use crate::shard::partitions::{OpenFailure, UnopenedLog};
 use crate::shard::topology::FIRST_SHARD;
+use crate::storage::unusable::{self, is_unusable_log, report_unusable_log, unusable_log};
 use crate::storage::{
     DiskId, Location, LogHooks, OpenOptions, PartitionKey, PartitionLog, VerifyWithCoordinator, has_log,
-    has_lost_journal, is_unusable_log, report_unusable_log, unless_stalled, unusable, unusable_log,
+    has_lost_journal, unless_stalled,
 };
 use crate::sys::Class;
 use crate::task_sync::{all_of, for_each_at_most};
 
-/// A log, or its data directory and why it could not be opened.
-pub(super) type Opened<S> = Result<Rc<PartitionLog<S>>, (DiskId, io::Error)>;
+/// The result of an attempt to open a log.
+pub(super) type Opened<S> = Result<Rc<PartitionLog<S>>, OpenError>;
 
+pub(super) struct OpenError {
+    /// The data directory in which the log was to be opened.
+    pub(super) disk: DiskId,
+    pub(super) error: io::Error,
+}
+
+/// The partitions to open, each with its topic.
 type Wanted = Vec<(PartitionKey, Arc<Topic>)>;
 
-/// The logs that one state of the metadata brings.
+/// The logs that one publication of metadata adds.
 struct NewLogs<S: ShardSys> {
     catalog: Arc<Catalog>,
     /// Attempts that have ended. They are completed together, because each may have to rewrite the checkpoint files.
@@ -67,7 +75,7 @@ impl<S: ShardSys> Services<S> {
         }
     }
 
-    /// Opens logs late from the beginning. The caller holds the mutex of publications.
+    /// Opens logs without making the publication wait for any of them. The caller holds the mutex of publications.
     pub(super) async fn open_in_background(self: &Rc<Self>, catalog: &Arc<Catalog>, wanted: Wanted) {
         let wanted = self.begin_openings(wanted).await;
         if !wanted.is_empty() {
@@ -79,11 +87,13 @@ impl<S: ShardSys> Services<S> {
 
     async fn open_all(self: Rc<Self>, catalog: Arc<Catalog>, wanted: Wanted, is_late: bool) {
         let new = Rc::new(NewLogs { catalog, ended: RefCell::default(), is_late: Cell::new(is_late) });
-        let (sys, items) = (&self.shard.sys, wanted.clone());
-        let (this, shared) = (Rc::clone(&self), Rc::clone(&new));
+        let sys = &self.shard.sys;
+        let items = wanted.clone();
+        let this = Rc::clone(&self);
+        let shared = Rc::clone(&new);
         let are_awaited = Rc::new(Cell::new(true));
         let gathers = Rc::clone(&are_awaited);
-        // At the start, no client is there to go first.
+        // No clients are served during the start, so there is nobody to yield to.
         let class = if publication::is_first(&self.shard) { Class::Light } else { class_for(wanted.len()) };
         let open = move |(key, topic): (PartitionKey, Arc<Topic>)| {
             let this = Rc::clone(&this);
@@ -109,7 +119,8 @@ impl<S: ShardSys> Services<S> {
         new.is_late.set(true);
         let mut late = wanted.iter().filter(|(key, _)| self.shard.partitions.is_being_opened(*key));
         if let Some((key, topic)) = late.next() {
-            let (partition, others) = (topic.partition_name(key.index), late.count());
+            let partition = topic.partition_name(key.index);
+            let others = late.count();
             tracing::warn!(%partition, others, "log is slow to open; it is served once it is open");
         }
     }
@@ -145,15 +156,16 @@ impl<S: ShardSys> Services<S> {
     async fn complete(self: Rc<Self>, new: Rc<NewLogs<S>>) {
         let attempts = new.ended.take();
         let directories = self.shard.directories();
-        for (index, _) in directories.of_partitions() {
+        for (disk, _) in directories.of_partitions() {
             let logs = attempts.iter().filter_map(|attempt| attempt.opened.as_ref().ok());
-            self.lower_checkpoints(index, logs.filter(|log| log.disk() == index).collect()).await;
+            self.lower_checkpoints(disk, logs.filter(|log| log.disk() == disk).collect()).await;
         }
         if !new.is_late.get() {
             return attempts.iter().for_each(|attempt| self.note_attempt(attempt));
         }
         let guard = self.publishing.lock().await;
-        let (catalog, mut kept) = (self.shard.catalog(), Vec::new());
+        let catalog = self.shard.catalog();
+        let mut kept = Vec::new();
         for attempt in attempts {
             let key = attempt.key;
             match catalog.topic_by_id(key.topic).filter(|_| self.shard.partitions.is_being_opened(key)) {
@@ -185,7 +197,7 @@ impl<S: ShardSys> Services<S> {
                 tracing::warn!(partition = %log.name, "log opened after all");
             }
             Ok(_) => {}
-            Err((disk, error)) => {
+            Err(OpenError { disk, error }) => {
                 self.log_not_opened(*key, &topic.partition_name(key.index), *disk, error);
             }
         }
@@ -228,11 +240,11 @@ impl<S: ShardSys> Services<S> {
         let preferred =
             self.shard.node().storage.locations.take_preferred(&(String::from(&*topic.image.name), key.index));
         let wanted = preferred.or_else(|| topic.image.partition(key.index)?.assigned_directory(node));
-        let index = match location.directory {
-            Some(index) => index,
+        let disk = match location.directory {
+            Some(disk) => disk,
             None => self.shard.storage.choose_disk(wanted).await,
         };
-        if preferred.is_some_and(|id| id != self.shard.directories()[index].id) {
+        if preferred.is_some_and(|id| id != self.shard.directories()[disk].id) {
             tracing::warn!(
                 "{} is not in the directory that AlterReplicaLogDirs named: that is cordoned, full or has failed, or \
                  the request came too late",
@@ -240,24 +252,24 @@ impl<S: ShardSys> Services<S> {
             );
         }
         // A failed attempt may leave files, so the next one stays in this directory.
-        self.shard.node().storage.locations.set(key, Location { directory: Some(index), ..location.clone() });
+        self.shard.node().storage.locations.set(key, Location { directory: Some(disk), ..location.clone() });
         // Order: the next choice counts this log.
-        self.shard.storage.disk(index).add_log();
+        self.shard.storage.disk(disk).add_log();
         let opened = match location.refusal {
             _ if self.shard.lacks_tiering_for(topic) => Err(unusable::tiered_storage()),
             Some(refusal) => Err(unusable_log(refusal)),
-            None if self.shard.directories()[index].is_offline() => {
+            None if self.shard.directories()[disk].is_offline() => {
                 Err(unusable_log("all data directories are offline; repair one, and start the broker again"))
             }
             None if location.is_of_start => {
-                let folder = self.shard.directories()[index].path.join(topic.partition_name(key.index));
-                self.open_unless_lost(catalog, key, topic, index)
+                let folder = self.shard.directories()[disk].path.join(topic.partition_name(key.index));
+                self.open_unless_lost(catalog, key, topic, disk)
                     .await
                     .map_err(|error| unusable::if_of_folder(&folder, error))
             }
-            None => self.watch_folder(index, || true, self.open_in(catalog, key, topic, index)).await,
+            None => self.watch_folder(disk, || true, self.open_in(catalog, key, topic, disk)).await,
         };
-        opened.inspect_err(|_| self.shard.storage.disk(index).remove_log()).map_err(|error| (index, error))
+        opened.inspect_err(|_| self.shard.storage.disk(disk).remove_log()).map_err(|error| OpenError { disk, error })
     }
 
     /// Counts the directory as failing while the creation or deletion of a log hangs. That takes several syncs, so it

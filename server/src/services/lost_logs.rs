@@ -56,7 +56,7 @@ pub(super) fn check(
     let is_sole = partition.replicas.len() == 1;
     let is_online = is_assigned_online(shared, partition, node);
     check_reported(shared, partition, node)?;
-    // Otherwise the replica may have been assigned while the node was down.
+    // Warn only if the log must have existed. A replica may also have been assigned while the node was down.
     if is_sole || !is_online || known_end > Offset(0) {
         if !is_sole && known_end == Offset(0) && !may_name_missing(shared, topic, key) {
             return Ok(());
@@ -80,21 +80,7 @@ pub(super) fn check(
     Ok(())
 }
 
-/// A node that replaces a dead one lacks all its logs, so only the first few get a warning.
-fn may_name_missing(shared: &NodeShared, topic: &Topic, key: PartitionKey) -> bool {
-    let before = shared.logs.missing.fetch_add(1, Ordering::Relaxed);
-    if before == MISSING_LOG_WARNINGS_MAX {
-        tracing::warn!(
-            "further logs are missing, as is usual on a new disk; the broker fetches them too, and names them at DEBUG"
-        );
-    }
-    if before >= MISSING_LOG_WARNINGS_MAX {
-        tracing::debug!(partition = %topic.partition_name(key.index), "log is missing");
-    }
-    before < MISSING_LOG_WARNINGS_MAX
-}
-
-/// As [`check`], for a log whose journal is gone. Nothing shows how many records it lacks.
+/// Checks a log whose journal is gone, with the same error as [`check`]. The number of lost records is unknown.
 pub(super) fn check_without_journal(
     shared: &NodeShared,
     catalog: &Catalog,
@@ -109,13 +95,6 @@ pub(super) fn check_without_journal(
     Ok(())
 }
 
-fn check_reported(shared: &NodeShared, partition: &Partition, node: NodeId) -> io::Result<()> {
-    if partition.replicas.len() > 1 && is_assigned_online(shared, partition, node) && partition.counts_on(node) {
-        return Err(io::Error::other(UnreportedLoss));
-    }
-    Ok(())
-}
-
 /// Warns if the oldest segments were removed by hand. That counts as a deletion: no follower fetches below its end.
 pub(super) fn warn_of_missing_start<S: Sys>(directory: &LogDirectory, log: &PartitionLog<S>) {
     let start = log.machine().log_start();
@@ -124,6 +103,27 @@ pub(super) fn warn_of_missing_start<S: Sys>(directory: &LogDirectory, log: &Part
         tracing::warn!(folder = %directory.path.join(&log.name).display(), start = start.0, checkpoint = before.0,
             "log has lost its oldest segments; the other replicas delete those records too once this one leads");
     }
+}
+
+/// A node that replaces a dead one lacks all its logs, so only the first few get a warning.
+fn may_name_missing(shared: &NodeShared, topic: &Topic, key: PartitionKey) -> bool {
+    let before = shared.logs.missing.fetch_add(1, Ordering::Relaxed);
+    if before == MISSING_LOG_WARNINGS_MAX {
+        tracing::warn!(
+            "further logs are missing, as is usual on a new disk; the broker fetches them too, and names them at DEBUG"
+        );
+    }
+    if before >= MISSING_LOG_WARNINGS_MAX {
+        tracing::debug!(partition = %topic.partition_name(key.index), "log is missing");
+    }
+    before < MISSING_LOG_WARNINGS_MAX
+}
+
+fn check_reported(shared: &NodeShared, partition: &Partition, node: NodeId) -> io::Result<()> {
+    if partition.replicas.len() > 1 && is_assigned_online(shared, partition, node) && partition.counts_on(node) {
+        return Err(io::Error::other(UnreportedLoss));
+    }
+    Ok(())
 }
 
 /// Whether the controllers believe the replica to be in a data directory that works.

@@ -64,10 +64,11 @@ use crate::request::marker_requests::Unposted;
 use crate::request::memory_budget::requests::RequestPool;
 use crate::request::memory_budget::responses::{Account, ResponsePool};
 use crate::request::peer::{Origin, SubscriptionId};
+use crate::storage::retention::DeleteRecordsItem;
 use crate::storage::{
-    AppendItem, AppendResult, CheckpointOffsets, CheckpointScope, DeleteRecordsItem, DiskId, EpochEndItem,
-    EpochEndResult, Freshness, HistoryResult, ListItem, ListResult, LogName, MarkerItem, MetadataUnavailable,
-    MoveError, MoveId, PartitionKey, ReadItem, ReadResult, SampledSegment, SegmentsItem,
+    AppendItem, AppendResult, CheckpointOffsets, CheckpointScope, DiskId, EpochEndItem, EpochEndResult, Freshness,
+    HistoryResult, ListItem, ListResult, LogName, MarkerItem, MetadataUnavailable, MoveError, MoveId, PartitionKey,
+    ReadItem, ReadResult, SampledSegment, SegmentsItem,
 };
 use crate::sys::Class;
 use crate::task_sync::Slot;

@@ -45,7 +45,7 @@ pub(crate) enum OpenFailure {
     Lost,
 }
 
-/// The logs that have not begun to take the roles that the shard's catalog assigns.
+/// The logs that have yet to start the role change that the shard's catalog requires.
 pub(crate) struct DueRoles<S: ShardSys> {
     pub(crate) keys: IdSet<PartitionKey>,
     pub(crate) take: Rc<dyn Fn(Rc<PartitionLog<S>>)>,
@@ -109,7 +109,8 @@ impl<S: ShardSys> Partitions<S> {
         self.served(key).map_or_else(|error| error == ErrorCode::KAFKA_STORAGE_ERROR, |log| log.is_refused())
     }
 
-    /// As [`served`](Self::served), for a request that depends on the log's role. See [`Self::take_due_role`].
+    /// Returns the [served](Self::served) log after [applying a pending role change](Self::take_due_role), for a
+    /// request that depends on the log's role.
     pub(crate) fn in_role(&self, key: PartitionKey) -> Result<Rc<PartitionLog<S>>, ErrorCode> {
         self.take_due_role(key);
         self.served(key)
@@ -120,7 +121,8 @@ impl<S: ShardSys> Partitions<S> {
         self.due_roles.borrow().as_ref().is_some_and(|due| due.keys.contains(&key))
     }
 
-    /// Lets a log begin or cease to lead now, if that waits for a turn. Its watchers may run, so they must not call it.
+    /// Applies a pending change of a log's leadership at once. That may run the log's watchers, so a watcher must not
+    /// call this.
     pub(crate) fn take_due_role(&self, key: PartitionKey) {
         let take =
             self.due_roles.borrow_mut().as_mut().and_then(|due| due.keys.remove(&key).then(|| Rc::clone(&due.take)));

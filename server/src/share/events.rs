@@ -16,7 +16,7 @@ use crate::request::pacer::Pacer;
 use crate::shard::ShardSys;
 use crate::shard::calls::Mail;
 use crate::shard::share_calls::SessionEnd;
-use crate::storage::{Interest, PartitionKey, PartitionLog, Watch, Watcher, readable};
+use crate::storage::{Interest, PartitionKey, PartitionLog, Watch, Watcher, read};
 use crate::sys::Class;
 
 struct EntryWatcher<S: ShardSys> {
@@ -42,7 +42,7 @@ impl<S: ShardSys> Shares<S> {
 
     /// The log of a partition that this broker leads, and the epoch in which it does.
     pub(super) fn led_log(&self, partition: PartitionKey) -> Result<(Rc<PartitionLog<S>>, LeaderEpoch), ErrorCode> {
-        let log = readable(self.shard.partitions.served(partition))?;
+        let log = read::readable(self.shard.partitions.served(partition))?;
         let epoch = log.machine().leader_epoch();
         Ok((log, epoch))
     }

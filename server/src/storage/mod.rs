@@ -28,42 +28,76 @@ use corelane_core::base::{NodeId, Uuid};
 use corelane_core::config::BrokerConfig;
 use corelane_core::limits::{MachineLimits, REMOTE_CACHE_BYTES};
 
-pub(crate) use self::disk::{
-    Availability, CLEAN_SHUTDOWN, CheckpointOffsets, CheckpointScope, CheckpointTexts, Checkpoints, DiskId,
-    FailingLogs, Fate, Location, LogDirectories, LogDirectory, LogName, LowerEntries, MoveFolder, PARTITION_METADATA,
-    Priority, RECOVERY_POINTS, Reserve, RunFile, checkpoints, failed_sync, has_log, has_lost_journal, is_unusable_log,
-    remove_topics, remove_tree, rename_folder, replay_all, report_unusable_log, reserve_file, retire_refused,
-    unless_stalled, unusable, unusable_log,
-};
 use self::disk::{Disk, LogLocations, choose_disk};
-pub(crate) use self::jobs::{
-    CleaningLimits, DeleteRecordsItem, DirtyLog, EarlierSegments, LogCopy, LogMove, MoveError, MoveId, SwitchError,
-    begin_move, compaction, cut_records, key_bytes_for, retention, tiered, truncation,
-};
 use self::jobs::{CleaningPermits, LogMoves};
-pub use self::local::UnsyncedReport;
-pub(crate) use self::local::{
-    BatchList, BatchQuery, LeaderEpochFile, OpenOptions, Place, Range, SegmentCopy, Snapshot, StoredBatches, scan_whole,
-};
 use self::local::{OpenFiles, SharedClock, SharedFiles, TailCache};
-pub use self::log::PartitionReport;
-pub(crate) use self::log::{
-    Acks, AppendItem, AppendResult, AppendResults, Appended, BEHIND_REFUSAL, ConfirmSettings, Doubted, EpochEndItem,
-    EpochEndResult, Incoming, Interest, LedSince, ListItem, ListResult, ListTarget, LogHooks, LogOrError, LogView,
-    MarkerItem, OnProgress, PartitionLog, ReadItem, ReadResult, SegmentsItem, VerifyWithCoordinator, Watch, Watcher,
-    list_offset, producers, read, readable, segment_offsets,
-};
 use self::log::{DueLogs, ProducerTotal, SharedParts, WideWindows, WriteBatcher};
 use self::remote::NodeDownloads;
-pub(crate) use self::remote::{
-    CheckStore, Freshness, HistoryResult, InstallError, MetadataUnavailable, RemoteRecords, RemoteTier, SampledSegment,
-};
-pub(crate) use self::state::State;
 use crate::counters::Counters;
 use crate::counters::latency::Stages;
 use crate::sys::Sys;
-pub(crate) use corelane_core::record::AppendError;
+
+// A partition's log: its opening, its state and its reports.
+pub(crate) use self::local::OpenOptions;
+pub(crate) use self::log::{ConfirmSettings, LedSince, LogHooks, LogOrError, OnProgress, PartitionLog};
+pub(crate) use self::state::State;
+pub use self::{local::UnsyncedReport, log::PartitionReport};
 pub(crate) use corelane_core::replication::PartitionKey;
+
+// Appends and transactions.
+pub(crate) use self::log::{
+    Acks, AppendItem, AppendResult, AppendResults, Appended, BEHIND_REFUSAL, Doubted, Incoming, MarkerItem,
+    VerifyWithCoordinator,
+};
+pub(crate) use corelane_core::record::AppendError;
+
+// The requests and results of reads, and the watches of waiting readers.
+pub(crate) use self::local::{BatchList, BatchQuery, Place, Range, StoredBatches};
+pub(crate) use self::log::{
+    EpochEndItem, EpochEndResult, Interest, ListItem, ListResult, ListTarget, LogView, ReadItem, ReadResult,
+    SegmentsItem, Watch, Watcher,
+};
+
+// The jobs that change a log's files. The services decide when they run.
+pub(crate) use self::jobs::{
+    LogCopy, LogMove, MoveError, MoveId, SwitchError, compaction, cut_records, retention, tiered, truncation,
+};
+
+// Tiered storage: the remote store, and the local files that are uploaded to it.
+pub(crate) use self::local::{SegmentCopy, Snapshot};
+pub(crate) use self::remote::{
+    CheckStore, Freshness, HistoryResult, InstallError, MetadataUnavailable, RemoteRecords, RemoteTier, SampledSegment,
+};
+
+// The data directories: their health, their reserved space, and the records of the last run.
+pub(crate) use self::disk::reserve_file::refill as refill_reserve;
+pub(crate) use self::disk::{
+    CLEAN_SHUTDOWN, DiskId, FailingLogs, LogDirectories, LogDirectory, Priority, Reserve, RunFile, failed_sync,
+    replay_all, unless_stalled,
+};
+
+// The checkpoint files of a data directory.
+pub(crate) use self::disk::checkpoints::lower as lower_checkpoints;
+pub(crate) use self::disk::{
+    Availability, CheckpointOffsets, CheckpointScope, CheckpointTexts, Checkpoints, LogName, LowerEntries,
+    RECOVERY_POINTS,
+};
+
+// The folders of logs that are not open: finding, refusing and removing them.
+pub(crate) use self::disk::{
+    Fate, Location, MoveFolder, PARTITION_METADATA, has_log, has_lost_journal, remove_topics, remove_tree,
+    rename_folder, retire_refused, unusable,
+};
+
+// Only for the metadata log, whose files are examined before it is opened.
+pub(crate) use self::local::{LeaderEpochFile, scan_whole};
+
+/// The functions that serve reads. Most take a [`LogOrError`], and turn its error into their response.
+pub(crate) mod read {
+    pub(crate) use super::log::{
+        epoch_end, find, find_listing, is_enough, list_offset, plan, readable, segment_offsets,
+    };
+}
 
 /// The part of storage that all shards of a node share.
 #[derive(Debug, Default)]
@@ -105,7 +139,7 @@ pub(crate) struct Storage<S: Sys> {
     started: OnceCell<Started<S>>,
 }
 
-/// The parts that exist once the start has locked the data directories.
+/// The parts that exist once the node has locked the data directories.
 struct Started<S: Sys> {
     node: Arc<NodeStorage>,
     disks: Vec<Rc<Disk<S>>>,
@@ -140,7 +174,7 @@ impl<S: Sys> Storage<S> {
         assert!(self.started.set(Started { node, disks }).is_ok(), "a node starts once");
     }
 
-    /// Empty before the start.
+    /// The disks of this shard. The list is empty before [`start`](Self::start).
     pub(crate) fn disks(&self) -> &[Rc<Disk<S>>] {
         self.started.get().map_or(&[], |started| &started.disks)
     }

@@ -20,7 +20,7 @@ use corelane_core::replication::{Refetch, ReplicaOffsets};
 use super::{Step, StepError, TieredPartition, Tiering};
 use crate::replication::peer::Peer;
 use crate::shard::ShardSys;
-use crate::storage::{EarlierSegments, Freshness, PartitionLog, retention, tiered};
+use crate::storage::{Freshness, PartitionLog, retention, tiered};
 use crate::sys::Class;
 
 const PURPOSE: &str = "refetcher";
@@ -129,7 +129,7 @@ impl<S: ShardSys> Tiering<S> {
         if offsets.is_empty() || !tiered::takes_earlier_segments(log) {
             return Ok(());
         }
-        let mut segments = EarlierSegments::new(log, wanted.end);
+        let mut segments = tiered::EarlierSegments::new(log, wanted.end);
         let copied = self.copy_from(log, &placement, source, offsets, &mut segments).await;
         segments.discard().await?;
         // A higher log start may have made the rest needless.
@@ -211,7 +211,7 @@ impl<S: ShardSys> Tiering<S> {
         placement: &Partition,
         source: NodeId,
         offsets: Range<Offset>,
-        segments: &mut EarlierSegments<'_, S>,
+        segments: &mut tiered::EarlierSegments<'_, S>,
     ) -> io::Result<()> {
         let mut refetch = {
             let machine = log.machine();

@@ -12,7 +12,7 @@ use super::{StepError, Tiering};
 use crate::shard::ShardSys;
 use crate::shard::calls::SampleRemoteSegments;
 use crate::shard::topology::FIRST_SHARD;
-use crate::storage::CheckStore;
+use crate::storage::{CheckStore, SampledSegment};
 
 impl<S: ShardSys> Tiering<S> {
     /// The check that a read makes before it calls an object absent.
@@ -77,7 +77,7 @@ impl<S: ShardSys> Tiering<S> {
         }
         let sample = self.shard.call(FIRST_SHARD, SampleRemoteSegments).await?;
         let mut is_ours = sample.is_empty();
-        for (topic, partition, segment) in &sample {
+        for SampledSegment { topic, partition, segment } in &sample {
             is_ours = is_ours || self.tier.has(self.tier.keys(topic, *partition, segment).manifest).await?;
         }
         if !is_ours {

@@ -1,7 +1,7 @@
 //! Divides the cleaner's buffer among the cleanings of a node, in order of arrival.
 //!
-//! Each gets as much as its keys may need, up to the whole buffer. A smaller key map would cost more passes, and each
-//! pass reads the whole log.
+//! Each cleaning gets as much as its keys may need, up to the whole buffer. A smaller key map would cost more passes,
+//! and each pass reads the whole log.
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 

@@ -24,12 +24,6 @@ use crate::storage::log::{Exclusive, PartitionLog};
 use crate::storage::state::State;
 use crate::sys::{OpenMode, Sys};
 
-/// The part of a cut that is in its file.
-struct Copied {
-    bytes: u64,
-    end: Offset,
-}
-
 /// Whether a cut at `offset` removes records that may have been acknowledged.
 pub(super) fn cuts_acknowledged<S: Sys>(log: &PartitionLog<S>, offset: Offset) -> bool {
     let machine = log.machine();
@@ -64,7 +58,25 @@ pub(super) async fn keep_cut_records<S: Sys>(log: &Exclusive<S>, offset: Offset)
     Ok(())
 }
 
-/// Returns the offset after the last record that the file has.
+/// Removes the cut files that exceed their bounds, and all of them if the disk is short of space.
+pub(crate) async fn expire<S: Sys>(log: &PartitionLog<S>) {
+    if matches!(log.state(), State::Fenced | State::Closed) || !log.jobs.cut_records.may_have_files.take() {
+        return;
+    }
+    let found_any = remove_expired_cut_files(log).await.unwrap_or_else(|error| {
+        tracing::debug!(partition = %log.name, %error, "truncated records could not be removed; tried again");
+        true
+    });
+    log.jobs.cut_records.may_have_files.update(|has_new| has_new || found_any);
+}
+
+/// The truncated records that have been written to the file so far.
+struct Copied {
+    bytes: u64,
+    end: Offset,
+}
+
+/// Copies the records from `from` on into a new file. Returns the offset after the last one that was copied.
 async fn write_cut_file<S: Sys>(log: &Exclusive<S>, path: &Path, from: Offset) -> io::Result<Offset> {
     let file = log.local.files.open(path.to_owned(), OpenMode::Create).await?;
     let segments = log.machine().segments().to_vec();
@@ -99,7 +111,7 @@ async fn copy_cut_segment<S: Sys>(
     };
     let mut position = first.position;
     while position.0 < extent.visible_bytes {
-        // Other partitions are cut at the same time, so each piece asks anew.
+        // Other partitions are truncated at the same time, so check the free space for each piece.
         let room = room_for_cuts(log).await?.unwrap_or(0).min(CUT_FILE_BYTES_MAX - copied.bytes);
         let (batches, end) =
             read_whole_batches(log, &source, position, room.min(extent.visible_bytes - position.0)).await?;
@@ -111,7 +123,7 @@ async fn copy_cut_segment<S: Sys>(
     Ok(())
 }
 
-/// Reads at least one batch. Also returns the offset after the last.
+/// Reads at least one whole batch. Returns the batches and the offset after the last one.
 async fn read_whole_batches<S: Sys>(
     log: &PartitionLog<S>,
     file: &ReadHandle<S::File>,
@@ -135,18 +147,6 @@ async fn read_whole_batches<S: Sys>(
 async fn room_for_cuts<S: Sys>(log: &PartitionLog<S>) -> io::Result<Option<u64>> {
     let space = log.sys.disk_space(log.local.files.directory().clone()).await?;
     Ok(room_bytes(space.total_bytes, space.usable_bytes))
-}
-
-/// Removes the cut files that exceed their bounds, and all of them if the disk is short of space.
-pub(crate) async fn expire<S: Sys>(log: &PartitionLog<S>) {
-    if matches!(log.state(), State::Fenced | State::Closed) || !log.jobs.cut_records.may_have_files.take() {
-        return;
-    }
-    let found_any = remove_expired_cut_files(log).await.unwrap_or_else(|error| {
-        tracing::debug!(partition = %log.name, %error, "truncated records could not be removed; tried again");
-        true
-    });
-    log.jobs.cut_records.may_have_files.update(|has_new| has_new || found_any);
 }
 
 /// Returns whether there were any files.

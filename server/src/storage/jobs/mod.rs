@@ -11,10 +11,7 @@ pub(crate) mod tiered;
 pub(crate) mod truncation;
 
 pub(super) use self::cleaning_permits::CleaningPermits;
-pub(crate) use self::compaction::{CleaningLimits, DirtyLog, key_bytes_for};
 pub(crate) use self::moves::copy::LogCopy;
-pub(crate) use self::moves::switch::{SwitchError, begin_move};
+pub(crate) use self::moves::switch::SwitchError;
 pub(super) use self::moves::table::LogMoves;
 pub(crate) use self::moves::table::{LogMove, MoveError, MoveId};
-pub(crate) use self::retention::DeleteRecordsItem;
-pub(crate) use self::tiered::ending::EarlierSegments;

@@ -39,7 +39,8 @@ pub(crate) fn delete_records<S: Sys>(log: LogOrError<S>, before: Option<Offset>)
     Ok(start)
 }
 
-/// Must precede that checkpoint, because the log may be about to move to another data directory.
+/// Waits for a move that is about to switch the log to another data directory. Call it between [`delete_records`] and
+/// the write of the checkpoint, so that the right directory stores the new log start.
 pub(crate) async fn await_directory<S: Sys>(
     log: Option<Rc<PartitionLog<S>>>,
     deadline: Monotonic,
@@ -63,7 +64,7 @@ pub(crate) async fn apply<S: Sys>(log: &Rc<PartitionLog<S>>) -> io::Result<()> {
     }
     let maintenance = log.local.maintenance().await;
     if log.state() != State::Serving {
-        // A paused log does this itself, each time that it tries to reopen.
+        // A paused log applies retention itself, each time that it tries to reopen.
         return Ok(());
     }
     let Some(expired) = maintenance.expired(&log.retention_clock).await? else { return Ok(()) };

@@ -63,7 +63,7 @@ pub(super) async fn install_remote_state<S: Sys>(
     while_frozen(log, Change::Install { state, is_wanted }).await
 }
 
-/// The work that the functions above do with all locks of the log.
+/// A change that needs all locks of the log.
 enum Change<'a> {
     KeepRecords(Offset),
     TruncateTo(Offset),
@@ -121,7 +121,7 @@ async fn apply_change<S: Sys>(log: &Exclusive<S>, frozen: &Frozen<'_, S>, change
         Change::TruncateTo(offset) => Cut::From(offset),
         Change::StartOverAt(offset) => Cut::All(offset),
         Change::Install { state: RemoteState { epochs, end: remote_end, producer_snapshot }, is_wanted } => {
-            // Such a task would write the snapshot of the old log, and its epochs.
+            // A background snapshot would write the producers and leader epochs of the old log.
             frozen.background_snapshots_ended().await;
             if !is_wanted() || end >= *remote_end {
                 return Ok(());

@@ -1,4 +1,4 @@
-//! The ends of a log: a clean stop, the deletion of its topic, and the refusal of its content.
+//! Closes a log: at a clean stop, when its topic is deleted, or when its content is refused.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -33,7 +33,8 @@ impl<S: Sys> PartitionLog<S> {
         })
     }
 
-    /// Follows [`close`](Self::close) in a cluster, where producers repeat batches after a clean stop.
+    /// Stores the last batches of each producer. Call it after [`close`](Self::close) in a cluster, where producers
+    /// retry batches after a clean stop.
     pub(crate) async fn store_recent_batches(&self) {
         // On a full disk, the checkpoints need the space.
         if !self.local.is_at_floor()
@@ -89,7 +90,7 @@ impl<S: Sys> PartitionLog<S> {
 }
 
 impl<S: Sys> Exclusive<S> {
-    /// `before` is the state in which the log was closed.
+    /// Makes all files durable. `before` is the state that the log had before it was closed.
     async fn finish_files(&self, before: State) -> io::Result<()> {
         if before == State::Fenced {
             return Err(io::Error::other(format!("{} is fenced", self.name)));
@@ -97,7 +98,7 @@ impl<S: Sys> Exclusive<S> {
         if self.write_failure.needs_reopen() {
             self.reopen().await?;
         }
-        // A sync beside this one could take files off the list, and still be in flight at the end.
+        // A concurrent sync could take files off the list of unsynced ones, and still be running when this returns.
         let finished = self.pause_syncs().await.finish_files().await;
         if finished.as_ref().is_err_and(is_device_error) {
             failed_sync::note(&self.sys, self.local.files.directory()).await;

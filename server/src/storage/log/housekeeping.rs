@@ -25,8 +25,8 @@ impl DueLogs {
 }
 
 impl<S: Sys> PartitionLog<S> {
-    /// Must accompany every change after which the log [needs housekeeping](Self::needs_housekeeping). Debug builds
-    /// check that.
+    /// Adds the log to the next round. Call it with every change after which the log [needs
+    /// housekeeping](Self::needs_housekeeping). Debug builds check that.
     pub(super) fn schedule_housekeeping(&self) {
         if !self.is_housekeeping_due.replace(true) {
             self.due_logs.add(self.key);

@@ -28,10 +28,10 @@ pub(in crate::storage) struct JobState {
 pub(in crate::storage) struct CleaningState {
     /// Everything below was compacted.
     pub(in crate::storage) cleaned_to: Cell<Option<Offset>>,
-    /// The next pass stays below. A truncation lowers it, because that lowers the checkpoint too.
+    /// The next pass cleans only below this offset. A truncation lowers it, because that lowers the checkpoint too.
     pub(in crate::storage) planned_end: Cell<Offset>,
     pub(in crate::storage) pending_expiry: RefCell<PendingExpiry>,
-    /// No pass begins before.
+    /// The earliest time for the next pass.
     pub(in crate::storage) retry_at: Cell<Monotonic>,
     /// A pass found the log damaged, and none has succeeded since.
     pub(in crate::storage) is_damaged: Cell<bool>,
@@ -84,10 +84,10 @@ impl CleaningState {
 /// The truncations of a log.
 #[derive(Default)]
 pub(in crate::storage) struct TruncationState {
-    /// The number of those that run or wait for their locks.
+    /// The number of truncations that run or wait for their locks.
     in_progress: Cell<usize>,
     ended: Signal,
-    /// The last one may have changed the files, and has not changed the state.
+    /// The last truncation failed. It may have changed the files without updating the partition's state.
     pub(super) has_failed: Cell<bool>,
 }
 
@@ -110,7 +110,7 @@ impl Drop for TruncationInProgress<'_> {
 
 /// The records that a truncation must keep in a file.
 pub(in crate::storage) struct CutRecords {
-    /// Records below may have been acknowledged, whatever the high watermark says.
+    /// Records below this offset may have been acknowledged, whatever the high watermark says.
     pub(in crate::storage) doubtful_below: Cell<Offset>,
     pub(in crate::storage) may_have_files: Cell<bool>,
 }
@@ -124,10 +124,11 @@ impl CutRecords {
     }
 }
 
-/// An empty file in the partition's directory. It outlives the topic's `remote.log.delete.on.disable`.
+/// An empty file in the partition's directory that requests the deletion of its remote segments. It outlives the
+/// topic's `remote.log.delete.on.disable`.
 pub(in crate::storage) const DELETION_FILE: &str = "remote-deletion-requested";
 
-/// Whether the user has given up the log's remote segments.
+/// Whether the user has asked to delete the log's remote segments.
 #[derive(Default)]
 pub(in crate::storage) struct DeletionRequest {
     pub(in crate::storage) is_made: Cell<bool>,

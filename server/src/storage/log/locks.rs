@@ -22,7 +22,7 @@ pub(in crate::storage) struct Exclusive<S: Sys> {
     pub(in crate::storage) maintenance: Maintenance<S>,
 }
 
-/// The fate of the batches that are queued when a task asks for [`PartitionLog::exclusive`].
+/// Says how to treat the batches that are queued when a task asks for [`PartitionLog::exclusive`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::storage) enum Backlog {
     /// They are written first. A log that is never idle keeps the task waiting.
@@ -61,8 +61,8 @@ impl<S: Sys> PartitionLog<S> {
 }
 
 impl<S: Sys> Appender<S> {
-    /// Waits for the maintenance mutex. Its holder must not be waiting for a roll, so the log must no longer serve, or
-    /// the mutex be free.
+    /// Waits for the maintenance mutex. Call it only if the mutex is free or the log no longer serves. Otherwise its
+    /// holder could be waiting for a roll, which needs the append lock.
     pub(super) async fn into_exclusive(self) -> Exclusive<S> {
         Exclusive { maintenance: self.local.maintenance().await, appender: self }
     }
@@ -89,7 +89,7 @@ impl<S: Sys> Exclusive<S> {
         &self.appender.writer
     }
 
-    /// Takes the third lock. [`SoleWriter::freeze`] takes the last.
+    /// Waits for running syncs, and holds back new ones. [`SoleWriter::freeze`] then locks out readers too.
     pub(in crate::storage) async fn pause_syncs(&self) -> SoleWriter<'_, S> {
         self.writer().pause_syncs(&self.maintenance).await
     }

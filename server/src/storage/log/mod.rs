@@ -10,7 +10,7 @@ mod job_state;
 mod locks;
 mod move_state;
 mod open;
-pub(crate) mod read;
+mod read;
 mod reopen;
 mod report;
 mod sync;
@@ -45,9 +45,11 @@ pub(crate) use self::read::offsets::{ListItem, ListResult, ListTarget, list_offs
 pub(crate) use self::read::segment_times::{SegmentsItem, segment_offsets};
 use self::read::watches::Watches;
 pub(crate) use self::read::watches::{Interest, LogView, Watch, Watcher};
-pub(crate) use self::read::{EpochEndItem, EpochEndResult, LogOrError, ReadItem, ReadResult, readable};
+pub(crate) use self::read::{
+    EpochEndItem, EpochEndResult, LogOrError, ReadItem, ReadResult, epoch_end, find, find_listing, is_enough, plan,
+    readable,
+};
 pub use self::report::PartitionReport;
-pub(crate) use self::report::producers;
 use self::takeover::Takeover;
 pub(crate) use self::transactions::doubts::Doubted;
 use self::transactions::markers_in_progress::MarkersInProgress;
@@ -115,7 +117,7 @@ pub(crate) struct PartitionLog<S: Sys> {
     pub(super) jobs: JobState,
 }
 
-/// The last possible change of a log's leader, or its opening.
+/// The last point at which the log's leader may have changed. At first, that is the opening of the log.
 #[derive(Clone, Copy)]
 pub(crate) struct LedSince {
     pub(crate) at: Monotonic,
@@ -147,7 +149,7 @@ impl<S: Sys> PartitionLog<S> {
         self.led_since.get()
     }
 
-    /// Only for a log on a broker with tiered storage.
+    /// The reader of the remote records. Panics on a broker without tiered storage.
     pub(crate) fn remote_reader(&self) -> &Rc<RemoteReader<S>> {
         self.remote.as_ref().expect("a tiered log is opened only on a broker with tiered storage")
     }

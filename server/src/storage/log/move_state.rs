@@ -1,4 +1,4 @@
-//! The part that a log has in its move to another data directory: the checkpoints that must list it.
+//! The state of a log during a move to another data directory, and the checkpoints that must list it.
 
 use std::cell::Cell;
 
@@ -10,10 +10,10 @@ use crate::storage::state::State;
 use crate::sys::Sys;
 use crate::task_sync::Signal;
 
-/// The part that a log has in its move.
+/// The state of a log during its move.
 #[derive(Default)]
 pub(in crate::storage) struct MoveState {
-    /// No cleaning runs, so segments only grow or disappear.
+    /// The log is being copied. No cleaning runs meanwhile, so segments only grow or disappear.
     pub(in crate::storage) is_copied: Cell<bool>,
     /// The log was recovered since its copy began, as after a truncation. Any file may have changed.
     pub(in crate::storage) is_copy_outdated: Cell<bool>,
@@ -27,7 +27,7 @@ pub(in crate::storage) struct MoveState {
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Listing {
     directory: DiskId,
-    /// The other offsets may lag, as in any checkpoint.
+    /// The listed log start, which must be current. The other offsets may lag, as in any checkpoint.
     log_start: Offset,
     is_written: bool,
 }
@@ -40,20 +40,22 @@ impl MoveState {
 }
 
 impl<S: Sys> PartitionLog<S> {
-    /// Precedes a write of that directory's checkpoints.
+    /// Adds the log to the checkpoints of `directory`. Call it before they are written.
     pub(crate) fn begin_listing(&self, directory: DiskId) {
         let log_start = self.machine.borrow().log_start();
         self.jobs.moving.listing.set(Some(Listing { directory, log_start, is_written: false }));
     }
 
-    /// Follows that write. Only one move to a directory runs at a time, so no listing there is newer than the write.
+    /// Notes that the checkpoints of `directory` were written. Only one move to a directory runs at a time, so no
+    /// listing there is newer than the write.
     pub(crate) fn confirm_listing(&self, directory: DiskId) {
         if let Some(listing) = self.jobs.moving.listing.get().filter(|it| it.directory == directory) {
             self.jobs.moving.listing.set(Some(Listing { is_written: true, ..listing }));
         }
     }
 
-    /// Also after a truncation or a cleaning: the listed recovery point may lie beyond the end, or below a gap.
+    /// Forgets the log's entries in the target's checkpoints. A truncation or a cleaning must do that too, because the
+    /// listed recovery point may lie beyond the end, or below a gap.
     pub(crate) fn end_listing(&self) {
         self.jobs.moving.listing.set(None);
     }
@@ -81,7 +83,7 @@ impl<S: Sys> PartitionLog<S> {
         true
     }
 
-    /// Must follow each `begin_move`.
+    /// Ends the copying. Call it after each `LogCopy::begin_move`, even one that failed.
     pub(crate) fn end_move(&self) {
         self.jobs.moving.is_copied.set(false);
         self.end_listing();

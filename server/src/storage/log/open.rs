@@ -32,7 +32,7 @@ use crate::storage::state::State;
 use crate::sys::Sys;
 use crate::task_sync::LocalBoxFuture;
 
-/// The ways in which a log reaches the services above storage.
+/// The callbacks and counters through which a log reaches the services above storage.
 pub(crate) struct LogHooks<S: Sys> {
     /// Counters of the topic.
     pub(crate) traffic: Rc<TopicTraffic>,
@@ -44,7 +44,7 @@ pub(crate) struct LogHooks<S: Sys> {
 }
 
 impl<S: Sys> LogHooks<S> {
-    /// For a log without a topic, transactions or followers that it counts itself.
+    /// The hooks of the metadata log, which has no topic or transactions, and whose followers the quorum tracks.
     pub(in crate::storage) fn none() -> Self {
         Self {
             traffic: Rc::default(),
@@ -69,7 +69,7 @@ pub(in crate::storage) struct SharedParts<S: Sys> {
 
 impl<S: Sys> PartitionLog<S> {
     /// # Errors
-    /// The disk fails, or the log is [refused](unusable_log) for its content.
+    /// The disk fails, or the log is [refused](crate::storage::disk::unusable) for its content.
     #[inline(never)]
     pub(in crate::storage) fn open<'a>(
         sys: &'a S,

@@ -10,7 +10,7 @@ use crate::storage::disk::DiskId;
 use crate::storage::local::UnsyncedReport;
 use crate::sys::Sys;
 
-/// Where the log of a partition stands.
+/// The offsets, size and health of a partition's log.
 #[derive(Clone, Copy, Debug)]
 pub struct PartitionReport {
     pub key: PartitionKey,
@@ -52,21 +52,18 @@ impl<S: Sys> PartitionLog<S> {
             unsynced: self.local.unsynced_report(),
         }
     }
-}
 
-/// The producers that a partition knows. They may be millions, so `charge` must grant their bytes first.
-pub(crate) fn producers<S: Sys>(
-    log: &PartitionLog<S>,
-    charge: impl FnOnce(usize) -> bool,
-) -> Option<Vec<ProducerState>> {
-    let machine = log.machine.borrow();
-    let states = machine.producers().iter().map(|(id, entry)| ProducerState {
-        producer_id: id,
-        producer_epoch: i32::from(entry.epoch.0),
-        last_sequence: entry.last_sequence(),
-        last_timestamp: entry.last_timestamp,
-        coordinator_epoch: entry.coordinator_epoch,
-        current_txn_start_offset: entry.transaction_start.unwrap_or(Offset(-1)),
-    });
-    charge(machine.producers().len() * size_of::<ProducerState>()).then(|| states.collect())
+    /// The producers that the partition knows. They may be millions, so `charge` must grant their bytes first.
+    pub(crate) fn describe_producers(&self, charge: impl FnOnce(usize) -> bool) -> Option<Vec<ProducerState>> {
+        let machine = self.machine.borrow();
+        let states = machine.producers().iter().map(|(id, entry)| ProducerState {
+            producer_id: id,
+            producer_epoch: i32::from(entry.epoch.0),
+            last_sequence: entry.last_sequence(),
+            last_timestamp: entry.last_timestamp,
+            coordinator_epoch: entry.coordinator_epoch,
+            current_txn_start_offset: entry.transaction_start.unwrap_or(Offset(-1)),
+        });
+        charge(machine.producers().len() * size_of::<ProducerState>()).then(|| states.collect())
+    }
 }

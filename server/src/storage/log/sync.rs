@@ -1,4 +1,4 @@
-//! The meaning of syncs for a partition: the waits for them, and the answers when they end or fail.
+//! Waits for the syncs of a partition, acknowledges appends when a sync ends, and fences the log when one fails.
 
 use std::io;
 use std::rc::Rc;
@@ -69,7 +69,7 @@ impl<S: Sys> PartitionLog<S> {
         self.pending.refuse_all(&AppendError::new(ErrorCode::KAFKA_STORAGE_ERROR, message));
     }
 
-    /// Has the ended segments synced, which an upload waits for.
+    /// Starts a sync of the ended segments. They can be uploaded only after it.
     pub(crate) fn sync_ended_segments(&self) {
         if self.state() == State::Serving {
             self.local.sync_ended_segments();

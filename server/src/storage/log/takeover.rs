@@ -21,10 +21,10 @@ use crate::sys::Sys;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum History {
-    /// The log has it, or does not lead.
+    /// The log knows its remote history, or this node does not lead it.
     Known,
     Missing,
-    /// A task looks for it.
+    /// A task is looking for the remote history.
     Sought,
 }
 
@@ -40,7 +40,8 @@ impl Takeover {
         this
     }
 
-    /// Must follow each change of the leadership before a reader can see it.
+    /// Decides whether the remote history is missing. Call it after each change of leadership, before a reader can see
+    /// it.
     pub(super) fn note_leadership(&self, log: &Partition) {
         let leads = matches!(log.leadership(), Leadership::Ours(_));
         let is_missing = leads && log.settings().tiering.is_some() && log.log_start() == log.log_end();
@@ -58,7 +59,8 @@ impl<S: Sys> PartitionLog<S> {
         self.takeover.history.get() != History::Known
     }
 
-    /// The epoch in which the caller must look for the remote history, unless another task does.
+    /// Returns the leader epoch if the caller must look for the remote history. `None` if it is known, or another task
+    /// is looking.
     pub(crate) fn begin_seeking_history(&self) -> Option<LeaderEpoch> {
         (self.takeover.history.get() == History::Missing).then(|| {
             self.takeover.history.set(History::Sought);

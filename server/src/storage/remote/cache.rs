@@ -1,7 +1,7 @@
 //! The streams of one shard, and the order in which their downloads get memory.
 //!
-//! A download that a reader waits for queues up, and may evict. One that only reads ahead takes what is free. A stream
-//! holds no memory while it waits for some, so all readers advance however small the cache is.
+//! A download that a reader waits for queues up, and may evict. One that only reads ahead takes only free memory. A
+//! stream holds no memory while it waits for some, so all readers advance however small the cache is.
 
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
@@ -18,8 +18,11 @@ use super::stream::Stream;
 use crate::sys::Sys;
 use crate::task_sync::{Mutex, Permit, Semaphore, Signal};
 
-/// A stream and its log.
-type Listed<S> = (Rc<Stream>, Weak<RemoteReader<S>>);
+/// A stream, and the reader of its log.
+struct Listed<S: Sys> {
+    stream: Rc<Stream>,
+    reader: Weak<RemoteReader<S>>,
+}
 
 pub(in crate::storage) struct RemoteCache<S: Sys> {
     pub(super) memory: Rc<Memory>,
@@ -34,30 +37,37 @@ pub(in crate::storage) struct RemoteCache<S: Sys> {
 
 impl<S: Sys> RemoteCache<S> {
     pub(in crate::storage) fn new(size: CacheSize) -> Self {
-        let (streams, lacking, memory_queue, quota_queue, small_downloads, tended) = Default::default();
-        Self { memory: Memory::new(size), streams, lacking, memory_queue, quota_queue, small_downloads, tended }
+        Self {
+            memory: Memory::new(size),
+            streams: RefCell::default(),
+            lacking: RefCell::default(),
+            memory_queue: Mutex::default(),
+            quota_queue: Mutex::default(),
+            small_downloads: Rc::default(),
+            tended: Signal::default(),
+        }
     }
 
     pub(in crate::storage) fn add(&self, stream: &Rc<Stream>, reader: &Rc<RemoteReader<S>>) {
-        self.streams.borrow_mut().push((Rc::clone(stream), Rc::downgrade(reader)));
+        self.streams.borrow_mut().push(Listed { stream: Rc::clone(stream), reader: Rc::downgrade(reader) });
     }
 
     pub(in crate::storage) fn node(&self) -> Arc<NodeDownloads> {
         Arc::clone(&self.memory.node.borrow())
     }
 
-    /// The sizes within this shard's own part.
+    /// The read-ahead sizes of a stream within this shard's part of the cache.
     pub(super) fn read_ahead(&self, stream: &Stream, now: Monotonic) -> ReadAhead {
         self.share_of(self.memory.size, stream, now)
     }
 
-    /// The sizes with the memory that the node lends for reading ahead.
+    /// The read-ahead sizes of a stream if it also borrows memory from the node.
     pub(super) fn read_far_ahead(&self, stream: &Stream, now: Monotonic) -> ReadAhead {
         self.share_of(self.memory.size.with_loans(), stream, now)
     }
 
     fn share_of(&self, size: CacheSize, stream: &Stream, now: Monotonic) -> ReadAhead {
-        let readers = self.streams.borrow().iter().filter(|(other, _)| other.is_active(now)).count();
+        let readers = self.streams.borrow().iter().filter(|other| other.stream.is_active(now)).count();
         ReadAhead::new(size, readers, stream.passed_bytes.get(), self.node().quota())
     }
 
@@ -93,7 +103,7 @@ impl<S: Sys> RemoteCache<S> {
     }
 
     fn reserve_over_passed(&self, bytes: u64, bytes_max: u64) -> Option<Reservation> {
-        for (stream, _) in self.streams.borrow().iter() {
+        for Listed { stream, .. } in self.streams.borrow().iter() {
             if self.memory.used_bytes() + bytes <= bytes_max {
                 break;
             }
@@ -111,7 +121,7 @@ impl<S: Sys> RemoteCache<S> {
                 return reservation;
             }
             let now = sys.now();
-            if close_stalled(self.streams.borrow().iter().map(|(stream, _)| stream), now) {
+            if close_stalled(self.streams.borrow().iter().map(|it| &it.stream), now) {
                 sys.pace().await;
             } else if let Some(reservation) = self.memory.borrow(bytes, patient_until <= now) {
                 return reservation;
@@ -129,7 +139,8 @@ pub(super) fn close_stalled<'a>(streams: impl Iterator<Item = &'a Rc<Stream>>, n
 }
 
 impl<S: Sys> RemoteTier<S> {
-    /// Joins the other shards, and applies the fetch quota. Called for each new catalog.
+    /// Connects the cache to the limits that all shards share, and applies the fetch quota. Called for each new
+    /// catalog.
     pub(crate) fn configure_reads(&self, node: &Arc<NodeDownloads>, bytes_per_second: Option<u64>) {
         self.cache.memory.node.replace(Arc::clone(node));
         // Shards adopt a catalog at different times, and must not undo a change.
@@ -141,7 +152,7 @@ impl<S: Sys> RemoteTier<S> {
     /// Frees unused records, and wakes the downloads that wait for a time. Called several times a second.
     pub(crate) fn tend_reads(&self, now: Monotonic) {
         let cache = &self.cache;
-        cache.streams.borrow_mut().retain(|(stream, reader)| {
+        cache.streams.borrow_mut().retain(|Listed { stream, reader }| {
             if reader.upgrade().is_none_or(|reader| reader.is_closed()) {
                 stream.close();
             }

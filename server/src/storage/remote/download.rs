@@ -27,11 +27,22 @@ use super::stream::{Phase, Stream};
 use crate::sys::Sys;
 use crate::task_sync::{Either, Slot, first_of};
 
+/// Downloads the records of one stream.
+pub(in crate::storage) struct Downloader<S: Sys> {
+    reader: Rc<RemoteReader<S>>,
+    tier: Rc<RemoteTier<S>>,
+    stream: Rc<Stream>,
+    /// The segments after the one that is being read.
+    opening: RefCell<VecDeque<Opening>>,
+    queue: RefCell<VecDeque<Download>>,
+    pending: Cell<PendingRanges>,
+}
+
 /// A segment while it is read.
 struct Reading {
     segment: OpenSegment,
     assembler: RefCell<Assembler>,
-    /// The memory of the assembler's carry.
+    /// The memory of the incomplete batch that the assembler carries over to the next range.
     carried: RefCell<Reservation>,
 }
 
@@ -39,7 +50,21 @@ struct Reading {
 struct Download {
     reading: Rc<Reading>,
     range: StoredRange,
-    answer: Rc<Slot<(Result<Bytes, StoreError>, Reservation)>>,
+    answer: Rc<Slot<Answer>>,
+}
+
+/// The store's response for a range, and the memory that was reserved for it.
+struct Answer {
+    stored: Result<Bytes, StoreError>,
+    memory: Reservation,
+}
+
+/// The ranges that are queued or being verified.
+#[derive(Clone, Copy, Default)]
+struct PendingRanges {
+    count: usize,
+    /// Their size after decoding.
+    bytes: u64,
 }
 
 /// A segment whose manifest is on its way.
@@ -48,27 +73,22 @@ struct Opening {
     answer: Rc<Slot<Result<OpenSegment, ReadFailure>>>,
 }
 
-pub(in crate::storage) struct Downloader<S: Sys> {
-    reader: Rc<RemoteReader<S>>,
-    tier: Rc<RemoteTier<S>>,
-    stream: Rc<Stream>,
-    /// The segments after the one that is being read.
-    opening: RefCell<VecDeque<Opening>>,
-    queue: RefCell<VecDeque<Download>>,
-    /// The number and the decoded size of the ranges that are queued or being verified.
-    pending: Cell<(usize, u64)>,
-}
-
 impl<S: Sys> Downloader<S> {
     pub(in crate::storage) fn new(reader: &Rc<RemoteReader<S>>, stream: &Rc<Stream>) -> Self {
         let tier = Rc::clone(&reader.tier);
-        let (opening, queue, pending) = Default::default();
-        Self { reader: Rc::clone(reader), tier, stream: Rc::clone(stream), opening, queue, pending }
+        Self {
+            reader: Rc::clone(reader),
+            tier,
+            stream: Rc::clone(stream),
+            opening: RefCell::default(),
+            queue: RefCell::default(),
+            pending: Cell::default(),
+        }
     }
 
     /// Runs until the stream is closed.
     pub(in crate::storage) async fn run(self) {
-        // Order: the reader watches the log first.
+        // Order: let the reader register its watch before any notification.
         self.reader.sys.yield_now().await;
         first_of(self.stream.until(|| self.stream.is_closed()), self.work()).await;
         self.reader.reads.streams.borrow_mut().retain(|stream| !stream.is_closed());
@@ -87,7 +107,7 @@ impl<S: Sys> Downloader<S> {
         if is_awaited {
             reader.sys.sleep_until(reader.sys.now().plus_ms(REMOTE_FAILURE_WAIT_MS)).await;
         }
-        stream.phase.replace(if is_awaited { Phase::Failed(failure, None) } else { Phase::Broken });
+        stream.phase.replace(if is_awaited { Phase::Failed { failure, reported_at: None } } else { Phase::Broken });
         reader.notify_readers();
         std::future::pending().await
     }
@@ -104,7 +124,7 @@ impl<S: Sys> Downloader<S> {
                 Ok(reading) => Rc::new(reading),
                 Err(failure) => {
                     // The earlier records are delivered first.
-                    stream.until(|| self.pending.get().0 == 0).await;
+                    stream.until(|| self.pending.get().count == 0).await;
                     return failure;
                 }
             };
@@ -121,9 +141,9 @@ impl<S: Sys> Downloader<S> {
         }
     }
 
-    /// A reader waits, and nothing is on its way.
+    /// Whether a reader waits while no download is in progress.
     fn is_needed(&self) -> bool {
-        self.stream.is_starving() && self.pending.get().0 == 0
+        self.stream.is_starving() && self.pending.get().count == 0
     }
 
     async fn find_segment(&self, offset: Offset) -> Result<Readable, ReadFailure> {
@@ -193,7 +213,7 @@ impl<S: Sys> Downloader<S> {
             let now = reader.sys.now();
             let own = tier.cache.read_ahead(stream, now);
             let far = tier.cache.read_far_ahead(stream, now);
-            let (count, bytes) = self.pending.get();
+            let PendingRanges { count, bytes } = self.pending.get();
             for (ahead, may_borrow) in [(far, far != own), (own, false)] {
                 let range = manifest.locate(position..position + ahead.range_bytes);
                 if count < REMOTE_RANGES_MAX
@@ -217,7 +237,7 @@ impl<S: Sys> Downloader<S> {
         if let Some(memory) = tier.cache.reserve_at_once(memory_bytes(&range)) {
             return Some((range, memory));
         }
-        // Streams that waited with their carries could fill the cache, and wait for each other.
+        // Drop the incomplete batch first. Streams that kept theirs while waiting could fill the cache and deadlock.
         reading.assembler.borrow_mut().drop_carry();
         reading.carried.replace(tier.cache.memory.nothing());
         let range = next();
@@ -230,7 +250,7 @@ impl<S: Sys> Downloader<S> {
         let call =
             StoreCall::Get { key: reading.segment.keys.log.clone(), range: Some(range.stored.clone()), bytes_max };
         let answer = Rc::new(Slot::default());
-        self.pending.update(|(count, bytes)| (count + 1, bytes + length(&range.original)));
+        self.pending.update(|it| PendingRanges { count: it.count + 1, bytes: it.bytes + length(&range.original) });
         self.queue.borrow_mut().push_back(Download { reading: Rc::clone(reading), range, answer: Rc::clone(&answer) });
         self.stream.changed.raise();
         let tier = Rc::clone(&self.tier);
@@ -241,7 +261,7 @@ impl<S: Sys> Downloader<S> {
             if result.is_ok() {
                 tier.counters.count(&topic, |totals| totals.fetched_bytes += bytes_max);
             }
-            answer.fill((result, memory));
+            answer.fill(Answer { stored: result, memory });
         });
     }
 
@@ -253,7 +273,7 @@ impl<S: Sys> Downloader<S> {
             if let Err(failure) = self.assemble(download).await {
                 return failure;
             }
-            self.pending.update(|(count, all)| (count - 1, all - bytes));
+            self.pending.update(|it| PendingRanges { count: it.count - 1, bytes: it.bytes - bytes });
             self.stream.changed.raise();
         }
     }
@@ -264,7 +284,7 @@ impl<S: Sys> Downloader<S> {
         if assembler.is_done() {
             return Ok(());
         }
-        let (stored, mut memory) = answer.take().await;
+        let Answer { stored, mut memory } = answer.take().await;
         let stored = stored.map_err(|error| ReadFailure::of_store(error, Part::Log, stream.end()))?;
         let manifest = Arc::clone(&reading.segment.manifest);
         let is_small = length(&range.original) + assembler.carried_bytes() <= 2 * REMOTE_RANGE_BYTES_MIN;

@@ -16,7 +16,7 @@ use corelane_core::remote::run::Selection;
 
 use super::cache::close_stalled;
 use super::download::Downloader;
-use super::objects::{Part, ReadFailure};
+use super::objects::{MissingPart, ReadFailure};
 use super::reader::RemoteReader;
 use super::stream::{Phase, SharedRun, Stream};
 use crate::sys::{Class, Sys};
@@ -26,8 +26,8 @@ use crate::task_sync::{Either, LocalBoxFuture, Signal, first_of};
 #[derive(Default)]
 pub(in crate::storage) struct LogReads {
     pub(super) streams: RefCell<Vec<Rc<Stream>>>,
-    /// The part that the health report names as missing, and the offset that needs it.
-    pub(in crate::storage) missing: Cell<Option<(Part, Offset)>>,
+    /// The part that the health report names as missing.
+    pub(super) missing: Cell<Option<MissingPart>>,
     /// Counts the events after which a lookup that had to wait is worth repeating.
     changes: Cell<u64>,
     changed: Signal,
@@ -130,7 +130,7 @@ impl<S: Sys> RemoteReader<S> {
         }
     }
 
-    /// `None` until the stream has downloaded the indexes that may list them.
+    /// The aborted transactions in a range. `None` until the stream has downloaded the indexes that may list them.
     fn aborts_among(&self, stream: &Stream, Range { start, end }: Range<Offset>) -> Option<RemoteAborts> {
         stream.aborts_wanted_to.set(stream.end());
         stream.changed.raise();
@@ -168,7 +168,7 @@ impl<S: Sys> RemoteReader<S> {
                 stream.changed.raise();
                 return Lookup::Pending;
             }
-            Phase::Failed(failure, reported_at) => {
+            Phase::Failed { failure, reported_at } => {
                 reported_at.get_or_insert(self.sys.recent());
                 return Lookup::Failed(failure.clone());
             }

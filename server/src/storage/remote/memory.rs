@@ -20,7 +20,7 @@ pub(crate) struct NodeDownloads {
     is_overdraft_wanted: AtomicBool,
     /// The quota that `paid_until_ns` was computed with; 0 for none.
     bytes_per_second: AtomicU64,
-    /// The quota allows the downloads so far by this time.
+    /// The time at which the quota has covered all downloads so far. New ones wait until then.
     paid_until_ns: AtomicU64,
 }
 
@@ -47,7 +47,7 @@ impl NodeDownloads {
         self.paid_until_ns.fetch_add(bytes.saturating_mul(1_000_000_000) / rate, Relaxed);
     }
 
-    /// A loan above the limit is given if it is the only one.
+    /// Takes `bytes` from the node's overdraft. A single loan may exceed `bytes_max` if there is no other.
     fn borrow(&self, bytes: u64, bytes_max: u64) -> bool {
         let add = |lent: u64| (lent == 0 || lent + bytes <= bytes_max).then_some(lent + bytes);
         let is_given = self.borrowed_bytes.fetch_update(Relaxed, Relaxed, add).is_ok();
@@ -61,7 +61,7 @@ pub(in crate::storage) struct Memory {
     pub(super) size: CacheSize,
     pub(in crate::storage) node: RefCell<Arc<NodeDownloads>>,
     reserved_bytes: Cell<u64>,
-    /// Lists of aborted transactions. They never wait, and leave less for records.
+    /// The memory of the lists of aborted transactions. They take it without waiting, which leaves less for records.
     pub(super) list_bytes: Cell<u64>,
     /// Memory may have become free or evictable.
     pub(in crate::storage) changed: Signal,
@@ -69,8 +69,13 @@ pub(in crate::storage) struct Memory {
 
 impl Memory {
     pub(in crate::storage) fn new(size: CacheSize) -> Rc<Self> {
-        let (node, reserved_bytes, list_bytes, changed) = Default::default();
-        Rc::new(Self { size, node, reserved_bytes, list_bytes, changed })
+        Rc::new(Self {
+            size,
+            node: RefCell::default(),
+            reserved_bytes: Cell::new(0),
+            list_bytes: Cell::new(0),
+            changed: Signal::default(),
+        })
     }
 
     pub(super) fn used_bytes(&self) -> u64 {
@@ -82,8 +87,8 @@ impl Memory {
         (self.used_bytes() + bytes <= bytes_max).then(|| self.take(bytes, 0))
     }
 
-    /// Reserves with the help of the node's overdraft, if waiting for this shard's readers is no remedy. While another
-    /// shard waits for the overdraft, only a caller that `has_waited` gets it.
+    /// Reserves with the help of the node's overdraft, if waiting for this shard's readers would not free enough. While
+    /// another shard waits for the overdraft, only a caller that `has_waited` gets it.
     pub(in crate::storage) fn borrow(self: &Rc<Self>, bytes: u64, has_waited: bool) -> Option<Reservation> {
         let own = self.size.bytes.saturating_sub(self.used_bytes()).min(bytes);
         let node = self.node.borrow();

@@ -47,8 +47,8 @@ pub enum Freshness {
     WithinMs(u64),
     /// It has every record that was acknowledged before the call.
     Current,
-    /// It may lack records, and have some that get truncated, so it only serves consumers. There is one only while the
-    /// metadata topic has too few replicas in sync to be read in another way.
+    /// It may lack records, and have some that get truncated, so it only serves consumers. It is available only while
+    /// the metadata topic has too few in-sync replicas for any other read.
     Uncommitted,
 }
 
@@ -59,8 +59,13 @@ pub struct MetadataUnavailable(pub String);
 
 pub(crate) type HistoryResult = Result<RemoteHistory, MetadataUnavailable>;
 
-/// A remote segment with its topic's name and its partition.
-pub(crate) type SampledSegment = (String, PartitionKey, Arc<RemoteSegment>);
+/// A remote segment whose objects show whether a store belongs to this cluster.
+#[derive(Clone, Debug)]
+pub struct SampledSegment {
+    pub(crate) topic: String,
+    pub(crate) partition: PartitionKey,
+    pub(crate) segment: Arc<RemoteSegment>,
+}
 
 /// Asks the shard that reads the metadata topic.
 pub(crate) type LoadHistory = Box<dyn Fn(PartitionKey, Freshness) -> LocalBoxFuture<'static, HistoryResult>>;
@@ -73,9 +78,8 @@ pub(crate) struct RemoteTier<S: Sys> {
     sys: S,
     pub(crate) store: Arc<StoreConfig>,
     pub(crate) counters: Rc<RemoteCounters>,
-    /// The services set it, because they are built on the shard.
+    /// The services set this and `check_store` later, because they are built after storage.
     pub(crate) load_history: OnceCell<LoadHistory>,
-    /// Likewise.
     pub(crate) check_store: OnceCell<CheckStore>,
     cache: RemoteCache<S>,
     pub(super) installs: Rc<Semaphore>,
@@ -111,7 +115,7 @@ impl<S: Sys> RemoteTier<S> {
         })
     }
 
-    /// Whether the store has a small object. It does not ask whose store that is.
+    /// Whether the store has a small object. This does not check that the store belongs to the cluster.
     pub(crate) async fn has(&self, key: String) -> Result<bool, StoreError> {
         Ok(self.read_small(key).await?.is_some())
     }
@@ -121,7 +125,7 @@ impl<S: Sys> RemoteTier<S> {
         Ok(self.read_small(key).await?.is_some_and(|contents| marker::may_be_of(&contents, history)))
     }
 
-    /// Writes that marker, or adds the history id to it.
+    /// Writes the cluster's marker object, or adds the history id to it.
     pub(crate) async fn put_marker(&self, key: String, history: Option<&str>) -> Result<(), StoreError> {
         let contents = marker::with_history(&self.read_small(key.clone()).await?.unwrap_or_default(), history);
         self.send(StoreCall::Put { key, contents }).await.map(drop)
@@ -134,7 +138,7 @@ impl<S: Sys> RemoteTier<S> {
         }
     }
 
-    /// Makes one call, and notes whether its kind works.
+    /// Makes one call, and records whether reads, writes or deletions are failing.
     fn send(&self, call: StoreCall<S::File>) -> LocalBoxFuture<'_, Result<Bytes, StoreError>> {
         Box::pin(async move {
             let (failures, calls, key) = match &call {
@@ -159,7 +163,7 @@ impl<S: Sys> RemoteTier<S> {
         })
     }
 
-    /// Notes that the store is not the cluster's, or that it is.
+    /// Records why the store does not belong to this cluster, or with `None` that it does.
     pub(crate) fn note_foreign(&self, cause: Option<&StoreError>) {
         match (note_attempt(&self.counters.foreign, self.sys.now(), cause.map(ToString::to_string)), cause) {
             (true, Some(error)) => tracing::error!(%error, "the remote store is not this cluster's"),

@@ -17,14 +17,22 @@ use super::{Freshness, damaged};
 use crate::sys::Sys;
 use crate::task_sync::LocalBoxFuture;
 
-/// The things that a read needs.
+/// The parts of a remote segment that a read needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::storage) enum Part {
-    /// The record of a finished copy.
+    /// The record in the metadata topic that marks the copy as finished.
     Record,
     Manifest,
     Indexes,
     Log,
+}
+
+/// A part that is absent or corrupt.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct MissingPart {
+    part: Part,
+    /// The offset whose read needs it.
+    offset: Offset,
 }
 
 /// The reason why remote records cannot be read now.
@@ -32,12 +40,11 @@ pub(in crate::storage) enum Part {
 #[error("{message}")]
 pub(crate) struct ReadFailure {
     message: String,
-    /// Set if this part is absent or damaged for this offset.
-    missing: Option<(Part, Offset)>,
+    missing: Option<MissingPart>,
 }
 
 impl ReadFailure {
-    /// Whether it outlasts an outage of the store or of the metadata topic.
+    /// Whether data is missing or corrupt, as opposed to an outage of the store or of the metadata topic.
     pub(crate) fn is_lasting(&self) -> bool {
         self.missing.is_some()
     }
@@ -48,7 +55,7 @@ impl ReadFailure {
 
     pub(super) fn of_store(error: StoreError, part: Part, offset: Offset) -> Self {
         let is_missing = matches!(error.fault, StoreFault::NotFound | StoreFault::Damaged);
-        Self { message: error.message, missing: is_missing.then_some((part, offset)) }
+        Self { message: error.message, missing: is_missing.then_some(MissingPart { part, offset }) }
     }
 
     pub(super) fn corrupt(key: &str, error: &InvalidObject, part: Part, offset: Offset) -> Self {
@@ -90,7 +97,7 @@ impl<S: Sys> RemoteReader<S> {
         }
         let readable = found.ok_or_else(|| ReadFailure {
             message: format!("no remote segment has offset {offset}"),
-            missing: Some((Part::Record, offset)),
+            missing: Some(MissingPart { part: Part::Record, offset }),
         })?;
         self.note_found(Part::Record, offset..readable.end);
         Ok(readable)
@@ -169,7 +176,7 @@ impl<S: Sys> RemoteReader<S> {
     /// Counts a failed read, and reports a missing object.
     pub(super) async fn note_failure(self: &Rc<Self>, failure: &ReadFailure) {
         self.tier.counters.count(&self.topic, |totals| totals.fetch_errors += 1);
-        let Some((part, offset)) = failure.missing else { return };
+        let Some(MissingPart { part, offset }) = failure.missing else { return };
         if part != Part::Record {
             // The leader may have deleted the segment since the history was loaded.
             let id = || Some(self.history()?.find(offset, self.machine.borrow().lineage())?.segment.id);
@@ -195,7 +202,7 @@ impl<S: Sys> RemoteReader<S> {
 
     /// Ends the report of a missing part that has been read now.
     pub(super) fn note_found(&self, part: Part, offsets: Range<Offset>) {
-        if self.reads.missing.get().is_some_and(|(missing, offset)| missing == part && offsets.contains(&offset)) {
+        if self.reads.missing.get().is_some_and(|it| it.part == part && offsets.contains(&it.offset)) {
             self.reads.missing.set(None);
             if let Some(state) = self.tier.counters.partitions.borrow_mut().get_mut(&self.key) {
                 state.missing = None;
@@ -206,7 +213,9 @@ impl<S: Sys> RemoteReader<S> {
     /// Ends the report of a missing part whose records have been deleted. Returns whether the report stands.
     pub(super) fn still_lacks_object(&self) -> bool {
         let missing = &self.reads.missing;
-        if let Some((part, offset)) = missing.get().filter(|(_, offset)| !self.machine.borrow().is_remote(*offset)) {
+        if let Some(MissingPart { part, offset }) =
+            missing.get().filter(|it| !self.machine.borrow().is_remote(it.offset))
+        {
             self.note_found(part, offset..offset.plus(1));
         }
         missing.get().is_some()

@@ -44,7 +44,7 @@ impl<S: Sys> RemoteReader<S> {
                 match self.search_segment(time, from).await {
                     Ok(Searched::NotBefore(next)) => from = next,
                     Ok(found) => return Ok(found),
-                    // Retention has overtaken the search.
+                    // Retention has deleted the segment during the search.
                     Err(_) if !self.machine.borrow().is_remote(from) => {}
                     Err(_) => return Err(ErrorCode::KAFKA_STORAGE_ERROR),
                 }

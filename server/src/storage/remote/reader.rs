@@ -33,7 +33,7 @@ pub(crate) struct RemoteReader<S: Sys> {
     /// `None` until the metadata topic has been read.
     history: RefCell<Option<RemoteHistory>>,
     pub(super) reads: LogReads,
-    /// An upload holds it from its last look at the log start until its copy is recorded as finished.
+    /// An upload holds this mutex from its last check of the log start until its copy is recorded as finished.
     pub(crate) finishing: Mutex,
 }
 
@@ -69,7 +69,7 @@ impl<S: Sys> RemoteReader<S> {
         Ok(self.note_history(self.ask_for_history(freshness).await?))
     }
 
-    /// As [`load_history`](Self::load_history), but the result is not kept.
+    /// Loads the remote segments from the metadata topic, without keeping the result.
     pub(super) async fn ask_for_history(&self, freshness: Freshness) -> HistoryResult {
         let load = self.tier.load_history.get();
         let load = load.ok_or_else(|| MetadataUnavailable("tiered storage is off on this broker".to_owned()))?;

@@ -35,15 +35,16 @@ pub(crate) enum InstallError {
 
 /// The state of a log whose records are all in the remote store.
 pub(in crate::storage) struct RemoteState {
-    /// From the log start on.
+    /// The leader epochs from the log start on.
     pub(in crate::storage) epochs: LeaderEpochs,
     pub(in crate::storage) end: Offset,
-    /// As of `end`.
+    /// The state of the producers at `end`.
     pub(in crate::storage) producer_snapshot: Bytes,
 }
 
 impl<S: Sys> RemoteReader<S> {
-    /// Without a `log_start`, the log begins with its first remote record.
+    /// Downloads the state of the log at the end of `copy`. Without a `log_start`, the log begins with its first remote
+    /// record.
     pub(in crate::storage) async fn download_state(
         &self,
         history: &RemoteHistory,

@@ -23,7 +23,11 @@ pub(in crate::storage) enum Phase {
     /// A download has failed before any reader needed it. The reader that gets there tries again.
     Broken,
     /// Readers that need more get the error, until a moment after the first has got it.
-    Failed(ReadFailure, Option<Monotonic>),
+    Failed {
+        failure: ReadFailure,
+        /// When the first reader got the error.
+        reported_at: Option<Monotonic>,
+    },
     Closed,
 }
 
@@ -51,7 +55,7 @@ struct CachedRun {
 
 pub(in crate::storage) struct Stream {
     memory: Rc<Memory>,
-    /// Their offsets follow each other, up to `end`.
+    /// The downloaded records, without gaps up to `end`.
     runs: RefCell<VecDeque<CachedRun>>,
     end: Cell<Offset>,
     /// The highest offset that a reader has asked for. The runs below it are *passed*.
@@ -60,8 +64,8 @@ pub(in crate::storage) struct Stream {
     asked_at: Cell<Monotonic>,
     /// When a reader last advanced, or got what it waited for.
     advanced_at: Cell<Monotonic>,
-    /// Its last record that was taken from the history, with the epoch. They name all earlier records too.
-    witness: Cell<Option<(Offset, Option<LeaderEpoch>)>>,
+    /// The last record of the log that the stream relies on.
+    witness: Cell<Option<Witness>>,
     pub(in crate::storage) aborts: RefCell<AbortList>,
     abort_bytes: Cell<u64>,
     /// A reader of committed data needs the aborted transactions up to here.
@@ -74,6 +78,21 @@ pub(in crate::storage) struct Stream {
     pub(super) phase: RefCell<Phase>,
     /// Wakes the task of the stream.
     pub(in crate::storage) changed: Signal,
+}
+
+/// A record's offset and leader epoch. If the log still has both, no truncation has changed the records up to it.
+#[derive(Clone, Copy)]
+struct Witness {
+    offset: Offset,
+    epoch: Option<LeaderEpoch>,
+}
+
+/// How well a stream suits a reader. A greater rank is better.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rank {
+    is_downloaded: bool,
+    /// No other reader has passed the offset. Passed records may soon be evicted.
+    is_unpassed: bool,
 }
 
 impl Stream {
@@ -123,11 +142,11 @@ impl Stream {
         unread.map(|it| it.run.batches().len() as u64).sum()
     }
 
-    /// How well it suits a reader at `offset`: one that it has passed may soon lose its records.
-    pub(super) fn rank(&self, offset: Offset) -> Option<(bool, bool)> {
+    /// Ranks the stream for a reader at `offset`. `None` if it cannot serve that reader.
+    pub(super) fn rank(&self, offset: Offset) -> Option<Rank> {
         let start = self.runs.borrow().front().map_or(self.end.get(), |first| first.run.offsets.start);
         let suits = (start..=self.end.get()).contains(&offset) && !self.is_closed();
-        suits.then(|| (offset < self.end.get(), offset >= self.reached.get()))
+        suits.then(|| Rank { is_downloaded: offset < self.end.get(), is_unpassed: offset >= self.reached.get() })
     }
 
     /// Notes a reader at `offset`, and returns its run.
@@ -172,7 +191,7 @@ impl Stream {
         self.awaits_aborts.take()
     }
 
-    /// Must follow each change of `aborts`.
+    /// Updates the memory that is counted for `aborts`. Call it after each change of that list.
     pub(super) fn charge_aborts(&self) {
         let bytes = if self.is_closed() { 0 } else { self.aborts.borrow().memory_bytes() };
         let before = self.abort_bytes.replace(bytes);
@@ -182,14 +201,14 @@ impl Stream {
     /// Notes that the stream relies on the log's records below `end`.
     pub(super) fn rely_on(&self, end: Offset, lineage: Lineage<'_>) {
         let last = end.plus(-1);
-        if self.witness.get().is_none_or(|(known, _)| known < last) {
-            self.witness.set(Some((last, lineage.epochs.epoch_of(last))));
+        if self.witness.get().is_none_or(|known| known.offset < last) {
+            self.witness.set(Some(Witness { offset: last, epoch: lineage.epochs.epoch_of(last) }));
         }
     }
 
     /// False after a truncation has removed records that it relies on.
     pub(super) fn fits(&self, lineage: Lineage<'_>) -> bool {
-        self.witness.get().is_none_or(|(last, epoch)| last < lineage.end && lineage.epochs.epoch_of(last) == epoch)
+        self.witness.get().is_none_or(|it| it.offset < lineage.end && lineage.epochs.epoch_of(it.offset) == it.epoch)
     }
 
     /// Frees its passed or delivered runs that were last used at or before `time`.
@@ -208,20 +227,19 @@ impl Stream {
         }
     }
 
-    /// The time since which it has had records for a reader that does not go on, if that is long.
+    /// The time of the last progress, if records are ready and no reader has advanced for [`REMOTE_STALLED_MS`].
     pub(super) fn stalled_since(&self, now: Monotonic) -> Option<Monotonic> {
         let waits = self.is_starving() || (self.awaits_aborts.get() && matches!(*self.phase.borrow(), Phase::Working));
         Some(self.advanced_at.get()).filter(|at| !waits && !self.is_closed() && at.plus_ms(REMOTE_STALLED_MS) <= now)
     }
 
-    /// Frees what has not been used for too long.
+    /// Frees the runs that were unused for too long. Closes the stream if it is idle or has reported its failure.
     pub(super) fn expire(&self, now: Monotonic) {
         let is_loan_due =
             self.memory.is_overdraft_wanted() && self.runs.borrow().iter().any(|it| it.memory.is_borrowed());
         let kept_ms = if is_loan_due { 0 } else { REMOTE_PASSED_MS };
         self.drop_passed(Monotonic(now.0.saturating_sub(kept_ms * 1_000_000)));
-        let is_reported =
-            matches!(*self.phase.borrow(), Phase::Failed(_, Some(at)) if at.plus_ms(HOUSEKEEPING_INTERVAL_MS) <= now);
+        let is_reported = matches!(*self.phase.borrow(), Phase::Failed { reported_at: Some(at), .. } if at.plus_ms(HOUSEKEEPING_INTERVAL_MS) <= now);
         let is_idle = self.asked_at.get().plus_ms(REMOTE_IDLE_MS) <= now;
         if is_reported || is_idle || (is_loan_due && self.stalled_since(now).is_some()) {
             self.close();

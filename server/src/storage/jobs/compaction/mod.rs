@@ -73,7 +73,7 @@ pub(crate) async fn dirty<S: Sys>(log: &Rc<PartitionLog<S>>) -> io::Result<Optio
     {
         return Ok(None);
     }
-    // Only segments that are on the device can be cleaned; these may be by the next call.
+    // Only synced segments can be cleaned. Start their sync now, so that a later call finds them.
     log.local.sync_ended_segments();
     let now = log.retention_clock.time(&log.sys);
     let (segments, view) = log.machine().compacted(log.jobs.cleaning.cleaned_to());
@@ -100,8 +100,8 @@ async fn first_timestamp_from<S: Sys>(log: &PartitionLog<S>, offset: Offset) -> 
     Ok(reader.first_header(base).await?.map_or(Timestamp::NONE, |header| header.max_timestamp()))
 }
 
-/// Cleans the part that [`dirty`] has found. The caller has written the checkpoints since. False if
-/// there was nothing to clean.
+/// Cleans the part that [`dirty`] has found. The caller must write the checkpoints between the two calls. Returns false
+/// if there was nothing to clean.
 ///
 /// # Errors
 /// The disk fails. The log is as before, or partly cleaned.

@@ -40,6 +40,306 @@ impl From<io::Error> for PassError {
     }
 }
 
+/// A cleaning in progress. The segments stay as they are, except for its own swaps.
+pub(super) struct Pass<'a, S: Sys> {
+    pub(super) log: &'a PartitionLog<S>,
+    pub(super) maintenance: Maintenance<S>,
+}
+
+impl<S: Sys> Deref for Pass<'_, S> {
+    type Target = PartitionLog<S>;
+
+    fn deref(&self) -> &Self::Target {
+        self.log
+    }
+}
+
+impl<S: Sys> Pass<'_, S> {
+    pub(super) async fn run(&self, cleanable: Cleanable, limits: CleaningLimits) -> Result<(), PassError> {
+        // Order: the cleaned segments get the names of those that entries refer to.
+        let revoked = self.local.revoke_entries().await;
+        self.check_interrupted()?;
+        revoked.map_err(PassError::Failed)?;
+        self.local.remove_snapshots_below(cleanable.end).await?;
+        let begun = self.sys.now();
+        let mut throttle =
+            Throttle { begun, bytes: 0.0, bytes_per_second: limits.bytes_per_second, permits: limits.permits };
+        let key_bytes = limits.key_bytes.min(key_bytes_for(cleanable, limits.key_load));
+        let seed = (self.sys.random(), self.sys.random());
+        let key_load = limits.key_load;
+        // Filling the map takes too long for a shard, and so does freeing it.
+        let map = self.sys.spawn_blocking(move || KeyMap::new(key_bytes, key_load, seed)).await;
+        let map = self.build_key_map(map.pausing(self.sys.helper_pause()), cleanable, &mut throttle).await?;
+        let segments = self.machine().compacted(None).0;
+        let last_batches = self.machine().last_batches();
+        let (segment_bytes, delete_retention_ms) = {
+            let machine = self.machine();
+            let settings = machine.settings();
+            let segment_bytes = settings.roll.segment_bytes.min(settings.index.log_bytes_max());
+            (segment_bytes, settings.compaction.map_or(i64::MAX, |rules| rules.delete_retention_ms))
+        };
+        let end = map.end().min(cleanable.end);
+        let keys = map.len();
+        let now = self.retention_clock.time(&self.sys);
+        let expiry =
+            self.jobs.cleaning.pending_expiry.borrow_mut().begin_pass(cleanable.from, limits.cleaned_by_others, now);
+        let mut copying = Copying::new(map, last_batches, expiry, self.sys.wall() + delete_retention_ms);
+        let mut bytes_before = 0;
+        let mut bytes_after = 0;
+        for bases in group(&segments, cleanable.end, segment_bytes) {
+            if bases.first().is_none_or(|first| *first >= end) {
+                break;
+            }
+            let cleaned = self.clean_group(&bases, copying, &mut throttle).await?;
+            copying = cleaned.copying;
+            bytes_before += cleaned.bytes_before;
+            bytes_after += cleaned.bytes_after;
+        }
+        self.sys.spawn_blocking(move || drop(copying)).await;
+        self.check_interrupted()?;
+        self.jobs.cleaning.cleaned_to.set(Some(end));
+        self.jobs.cleaning.is_damaged.set(false);
+        let from = cleanable.from.0;
+        let took_ms = self.sys.now().since_ns(begun) / 1_000_000;
+        tracing::info!(partition = %self.name, from, to = end.0, keys, bytes_before, bytes_after, took_ms, "log cleaned");
+        Ok(())
+    }
+
+    /// Fails if the pass must end because the log no longer serves, is no longer compacted, or must be truncated.
+    fn check_interrupted(&self) -> Result<(), PassError> {
+        let is_compacted = self.machine().settings().compaction.is_some();
+        let may_go_on = is_compacted && self.state() == State::Serving && !self.is_being_truncated();
+        if may_go_on && !self.jobs.moving.is_copied.get() { Ok(()) } else { Err(PassError::Interrupted) }
+    }
+
+    /// The first pass: finds the last offset of each key.
+    async fn build_key_map(
+        &self,
+        map: KeyMap,
+        cleanable: Cleanable,
+        throttle: &mut Throttle,
+    ) -> Result<KeyMap, PassError> {
+        let mut keys = KeyWalk::new(map, cleanable.from);
+        let spans: Vec<EndedSegment> = {
+            let machine = self.machine();
+            let segments = machine.segments();
+            let spans = segments.iter().zip(segments.iter().skip(1)).map(|(it, next)| EndedSegment {
+                base: it.base,
+                next: next.base,
+                bytes: it.bytes,
+            });
+            spans.filter(|it| it.next > cleanable.from && it.base < cleanable.end).collect()
+        };
+        for EndedSegment { base, next, bytes } in spans {
+            keys.expect_aborted(self.maintenance.aborted(base, base, next).await?);
+            let file = self.maintenance.open(base).await?;
+            let mut cursor = SegmentCursor::new(bytes);
+            while let Some(chunk) = self.read_chunk(&file, &mut cursor, throttle).await? {
+                let step;
+                (keys, step) = self
+                    .sys
+                    .spawn_blocking(move || {
+                        let step = keys.feed(&chunk);
+                        (keys, step)
+                    })
+                    .await;
+                let step = step.map_err(PassError::Damaged)?;
+                if keys.is_full() {
+                    return Ok(keys.into_map(cleanable.end));
+                }
+                cursor.advance(step)?;
+            }
+        }
+        Ok(keys.into_map(cleanable.end))
+    }
+
+    /// Reads the next chunk of a segment, at least as large as the batch that it begins with. `None` at the segment's
+    /// end.
+    async fn read_chunk(
+        &self,
+        file: &ReadHandle<S::File>,
+        cursor: &mut SegmentCursor,
+        throttle: &mut Throttle,
+    ) -> Result<Option<Bytes>, PassError> {
+        self.check_interrupted()?;
+        if cursor.left() == 0 {
+            return Ok(None);
+        }
+        let bytes = cursor.needed.max(CLEANER_PIECE_BYTES).min(cursor.left());
+        let chunk = self.local.read(file, cursor.position, bytes).await?;
+        throttle.count(self, chunk.len()).await?;
+        cursor.read = chunk.len();
+        Ok(Some(chunk))
+    }
+
+    /// The second pass over one group: copies it and replaces it with the copy.
+    async fn clean_group(
+        &self,
+        bases: &[Offset],
+        copying: Copying,
+        throttle: &mut Throttle,
+    ) -> Result<CleanedGroup, PassError> {
+        let first = *bases.first().unwrap_or(&Offset(0));
+        let copied = match self.copy_group(first, bases, copying, throttle).await {
+            Ok(copied) => copied,
+            Err(error) => {
+                // The partial copy is useless. A start would remove it too.
+                self.remove_copy(first, FileStage::Cleaned).await?;
+                return Err(error);
+            }
+        };
+        let CopiedGroup { copying, bytes_before, cleaned } = copied;
+        let Some(cleaned) = cleaned else {
+            return Ok(CleanedGroup { copying, bytes_before, bytes_after: bytes_before });
+        };
+        let bytes_after = cleaned.segment.bytes;
+        // Readers wait for the swap.
+        self.sys.run_as(Class::Light, self.swap_in(bases, cleaned)).await?;
+        Ok(CleanedGroup { copying, bytes_before, bytes_after })
+    }
+
+    /// Writes the copy of a group as `.cleaned`, and syncs it. A lone segment gets no copy unless it changes.
+    async fn copy_group(
+        &self,
+        first: Offset,
+        bases: &[Offset],
+        mut copying: Copying,
+        throttle: &mut Throttle,
+    ) -> Result<CopiedGroup, PassError> {
+        let mut copy = SegmentCopy::new(first, self.machine().settings().index);
+        let mut log = None;
+        if bases.len() > 1 {
+            log = Some(self.create_cleaned(first, SegmentFileKind::Log).await?);
+        }
+        let mut bytes_before = 0;
+        for base in bases.iter().copied() {
+            let EndedSegment { bytes, next, .. } = self.ended_segment(base).ok_or(PassError::Interrupted)?;
+            bytes_before += bytes;
+            copying.expect_aborted(self.maintenance.aborted(base, base, next).await?);
+            let file = self.maintenance.open(base).await?;
+            let mut cursor = SegmentCursor::new(bytes);
+            while let Some(chunk) = self.read_chunk(&file, &mut cursor, throttle).await? {
+                let fed;
+                (copying, fed) = self
+                    .sys
+                    .spawn_blocking(move || {
+                        let fed = copying.feed(&chunk);
+                        (copying, fed)
+                    })
+                    .await;
+                let (step, copied) = fed.map_err(PassError::Damaged)?;
+                self.sys.pace().await;
+                if copying.take_changed() && log.is_none() {
+                    log = Some(self.copy_unchanged(first, &file, copy.bytes, throttle).await?);
+                }
+                let position = FilePosition(copy.bytes);
+                let slices: Vec<Bytes> = copied.into_iter().map(|batch| copy.add(batch)).collect();
+                if let Some(log) = log.as_ref().filter(|_| !slices.is_empty()) {
+                    let written = slices.iter().map(Bytes::len).sum();
+                    self.sys.write_at(log, position, slices).await?;
+                    throttle.count(self, written).await?;
+                }
+                cursor.advance(step)?;
+            }
+        }
+        let aborted = to_bytes(&copying.take_aborted());
+        let Some(log) = log else { return Ok(CopiedGroup { copying, bytes_before, cleaned: None }) };
+        Ok(CopiedGroup { copying, bytes_before, cleaned: Some(self.finish_copy(copy, &log, aborted).await?) })
+    }
+
+    /// The segment at `base`, unless it is gone or active.
+    fn ended_segment(&self, base: Offset) -> Option<EndedSegment> {
+        let machine = self.machine();
+        let segments = machine.segments();
+        let index = segments.iter().position(|segment| segment.base == base)?;
+        Some(EndedSegment { base, bytes: segments.get(index)?.bytes, next: segments.get(index + 1)?.base })
+    }
+
+    /// Begins the copy of a segment with its first `bytes`.
+    async fn copy_unchanged(
+        &self,
+        base: Offset,
+        source: &ReadHandle<S::File>,
+        bytes: u64,
+        throttle: &mut Throttle,
+    ) -> Result<S::File, PassError> {
+        let log = self.create_cleaned(base, SegmentFileKind::Log).await?;
+        let mut cursor = SegmentCursor::new(bytes);
+        while let Some(chunk) = self.read_chunk(source, &mut cursor, throttle).await? {
+            let consumed_bytes = chunk.len();
+            self.sys.write_at(&log, cursor.position, vec![chunk]).await?;
+            throttle.count(self, consumed_bytes).await?;
+            cursor.advance(Step { consumed_bytes, needed_bytes: 0 })?;
+        }
+        Ok(log)
+    }
+
+    async fn create_cleaned(&self, base: Offset, kind: SegmentFileKind) -> io::Result<S::File> {
+        let path = staged_path_of(self.local.files.directory(), base, kind, FileStage::Cleaned);
+        let file = self.local.files.open(path, OpenMode::Create).await?;
+        self.sys.truncate(&file, 0).await?;
+        Ok(file)
+    }
+
+    /// Writes the indexes of a copy, and syncs all of it.
+    async fn finish_copy(
+        &self,
+        mut copy: SegmentCopy,
+        log: &S::File,
+        aborted: Bytes,
+    ) -> Result<CleanedSegment, PassError> {
+        copy.index.finish();
+        let UnwrittenEntries { offset_entries, time_entries, .. } = copy.index.take_unwritten();
+        let transaction_index_bytes = aborted.len() as u64;
+        for (kind, entries) in [
+            (SegmentFileKind::OffsetIndex, offset_entries),
+            (SegmentFileKind::TimeIndex, time_entries),
+            (SegmentFileKind::TransactionIndex, aborted),
+        ] {
+            if kind == SegmentFileKind::TransactionIndex && entries.is_empty() {
+                continue;
+            }
+            let file = self.create_cleaned(copy.base, kind).await?;
+            if !entries.is_empty() {
+                self.sys.write_at(&file, FilePosition(0), vec![entries]).await?;
+            }
+            self.sys.sync_data(&file).await?;
+        }
+        self.sys.sync_data(log).await?;
+        self.check_interrupted()?;
+        let segment = Segment {
+            bytes: copy.bytes,
+            first_timestamp: copy.first_timestamp,
+            largest: copy.index.largest(),
+            ..Segment::new(copy.base, self.sys.wall())
+        };
+        Ok(CleanedSegment { segment, transaction_index_bytes })
+    }
+}
+
+/// A segment other than the active one.
+struct EndedSegment {
+    base: Offset,
+    /// The base offset of the following segment.
+    next: Offset,
+    bytes: u64,
+}
+
+/// A group of segments whose copy is written, and has not replaced them yet.
+struct CopiedGroup {
+    copying: Copying,
+    bytes_before: u64,
+    /// `None` if the group is a single segment that does not change.
+    cleaned: Option<CleanedSegment>,
+}
+
+/// A group of segments after its cleaning.
+struct CleanedGroup {
+    copying: Copying,
+    bytes_before: u64,
+    bytes_after: u64,
+}
+
 /// Keeps the disk rate of a pass within its limit.
 struct Throttle {
     begun: Monotonic,
@@ -120,274 +420,5 @@ impl SegmentCopy {
         self.index.add_batch(FilePosition(self.bytes), bytes, batch.last_offset, batch.max_timestamp);
         self.bytes += bytes;
         batch.bytes
-    }
-}
-
-/// A cleaning in progress. The segments stay as they are, except for its own swaps.
-pub(super) struct Pass<'a, S: Sys> {
-    pub(super) log: &'a PartitionLog<S>,
-    pub(super) maintenance: Maintenance<S>,
-}
-
-impl<S: Sys> Deref for Pass<'_, S> {
-    type Target = PartitionLog<S>;
-
-    fn deref(&self) -> &Self::Target {
-        self.log
-    }
-}
-
-impl<S: Sys> Pass<'_, S> {
-    pub(super) async fn run(&self, cleanable: Cleanable, limits: CleaningLimits) -> Result<(), PassError> {
-        // Order: the cleaned segments get the names of those that entries refer to.
-        let revoked = self.local.revoke_entries().await;
-        self.check_interrupted()?;
-        revoked.map_err(PassError::Failed)?;
-        self.local.remove_snapshots_below(cleanable.end).await?;
-        let begun = self.sys.now();
-        let mut throttle =
-            Throttle { begun, bytes: 0.0, bytes_per_second: limits.bytes_per_second, permits: limits.permits };
-        let key_bytes = limits.key_bytes.min(key_bytes_for(cleanable, limits.key_load));
-        let seed = (self.sys.random(), self.sys.random());
-        let key_load = limits.key_load;
-        // Filling the map takes too long for a shard, and so does freeing it.
-        let map = self.sys.spawn_blocking(move || KeyMap::new(key_bytes, key_load, seed)).await;
-        let map = self.build_key_map(map.pausing(self.sys.helper_pause()), cleanable, &mut throttle).await?;
-        let (segments, delete_retention_ms, segment_bytes, last_batches) = {
-            let machine = self.machine();
-            let settings = machine.settings();
-            let segment_bytes = settings.roll.segment_bytes.min(settings.index.log_bytes_max());
-            let delete_retention_ms = settings.compaction.map_or(i64::MAX, |rules| rules.delete_retention_ms);
-            (machine.compacted(None).0, delete_retention_ms, segment_bytes, machine.last_batches())
-        };
-        let end = map.end().min(cleanable.end);
-        let keys = map.len();
-        let now = self.retention_clock.time(&self.sys);
-        let expiry =
-            self.jobs.cleaning.pending_expiry.borrow_mut().begin_pass(cleanable.from, limits.cleaned_by_others, now);
-        let mut copying = Copying::new(map, last_batches, expiry, self.sys.wall() + delete_retention_ms);
-        let (mut bytes_before, mut bytes_after) = (0, 0);
-        for bases in group(&segments, cleanable.end, segment_bytes) {
-            if bases.first().is_none_or(|first| *first >= end) {
-                break;
-            }
-            let (before, after);
-            (copying, before, after) = self.clean_group(&bases, copying, &mut throttle).await?;
-            bytes_before += before;
-            bytes_after += after;
-        }
-        self.sys.spawn_blocking(move || drop(copying)).await;
-        self.check_interrupted()?;
-        self.jobs.cleaning.cleaned_to.set(Some(end));
-        self.jobs.cleaning.is_damaged.set(false);
-        let (from, took_ms) = (cleanable.from.0, self.sys.now().since_ns(begun) / 1_000_000);
-        tracing::info!(partition = %self.name, from, to = end.0, keys, bytes_before, bytes_after, took_ms, "log cleaned");
-        Ok(())
-    }
-
-    /// Fails if the pass must end because the log no longer serves, is no longer compacted, or must be truncated.
-    fn check_interrupted(&self) -> Result<(), PassError> {
-        let is_compacted = self.machine().settings().compaction.is_some();
-        let may_go_on = is_compacted && self.state() == State::Serving && !self.is_being_truncated();
-        if may_go_on && !self.jobs.moving.is_copied.get() { Ok(()) } else { Err(PassError::Interrupted) }
-    }
-
-    /// The first pass: finds the last offset of each key.
-    async fn build_key_map(
-        &self,
-        map: KeyMap,
-        cleanable: Cleanable,
-        throttle: &mut Throttle,
-    ) -> Result<KeyMap, PassError> {
-        let mut keys = KeyWalk::new(map, cleanable.from);
-        let spans: Vec<(Offset, Offset, u64)> = {
-            let machine = self.machine();
-            let segments = machine.segments();
-            let spans = segments.iter().zip(segments.iter().skip(1)).map(|(s, next)| (s.base, next.base, s.bytes));
-            spans.filter(|(base, next, _)| *next > cleanable.from && *base < cleanable.end).collect()
-        };
-        for (base, next, bytes) in spans {
-            keys.expect_aborted(self.maintenance.aborted(base, base, next).await?);
-            let file = self.maintenance.open(base).await?;
-            let mut cursor = SegmentCursor::new(bytes);
-            while let Some(chunk) = self.read_chunk(&file, &mut cursor, throttle).await? {
-                let step;
-                (keys, step) = self
-                    .sys
-                    .spawn_blocking(move || {
-                        let step = keys.feed(&chunk);
-                        (keys, step)
-                    })
-                    .await;
-                let step = step.map_err(PassError::Damaged)?;
-                if keys.is_full() {
-                    return Ok(keys.into_map(cleanable.end));
-                }
-                cursor.advance(step)?;
-            }
-        }
-        Ok(keys.into_map(cleanable.end))
-    }
-
-    /// Reads the next chunk of a segment, at least as large as the batch that it begins with. `None` at the segment's
-    /// end.
-    async fn read_chunk(
-        &self,
-        file: &ReadHandle<S::File>,
-        cursor: &mut SegmentCursor,
-        throttle: &mut Throttle,
-    ) -> Result<Option<Bytes>, PassError> {
-        self.check_interrupted()?;
-        if cursor.left() == 0 {
-            return Ok(None);
-        }
-        let bytes = cursor.needed.max(CLEANER_PIECE_BYTES).min(cursor.left());
-        let chunk = self.local.read(file, cursor.position, bytes).await?;
-        throttle.count(self, chunk.len()).await?;
-        cursor.read = chunk.len();
-        Ok(Some(chunk))
-    }
-
-    /// The second pass over one group: copies it and replaces it with the copy. Returns the bytes before and after.
-    async fn clean_group(
-        &self,
-        bases: &[Offset],
-        copying: Copying,
-        throttle: &mut Throttle,
-    ) -> Result<(Copying, u64, u64), PassError> {
-        let first = *bases.first().unwrap_or(&Offset(0));
-        let copied = match self.copy_group(first, bases, copying, throttle).await {
-            Ok(copied) => copied,
-            Err(error) => {
-                // The partial copy is useless. A start would remove it too.
-                self.remove_copy(first, FileStage::Cleaned).await?;
-                return Err(error);
-            }
-        };
-        let (copying, before, cleaned) = copied;
-        let Some(cleaned) = cleaned else { return Ok((copying, before, before)) };
-        let after = cleaned.segment.bytes;
-        // Readers wait for the swap.
-        self.sys.run_as(Class::Light, self.swap_in(bases, cleaned)).await?;
-        Ok((copying, before, after))
-    }
-
-    /// Writes the copy of a group as `.cleaned`, and syncs it. Returns it with the size of the group. A lone
-    /// segment gets no copy unless it changes.
-    async fn copy_group(
-        &self,
-        first: Offset,
-        bases: &[Offset],
-        mut copying: Copying,
-        throttle: &mut Throttle,
-    ) -> Result<(Copying, u64, Option<CleanedSegment>), PassError> {
-        let mut copy = SegmentCopy::new(first, self.machine().settings().index);
-        let mut log = None;
-        if bases.len() > 1 {
-            log = Some(self.create_cleaned(first, SegmentFileKind::Log).await?);
-        }
-        let mut before = 0;
-        for base in bases.iter().copied() {
-            let (bytes, next) = self.ended_segment(base).ok_or(PassError::Interrupted)?;
-            before += bytes;
-            copying.expect_aborted(self.maintenance.aborted(base, base, next).await?);
-            let file = self.maintenance.open(base).await?;
-            let mut cursor = SegmentCursor::new(bytes);
-            while let Some(chunk) = self.read_chunk(&file, &mut cursor, throttle).await? {
-                let fed;
-                (copying, fed) = self
-                    .sys
-                    .spawn_blocking(move || {
-                        let fed = copying.feed(&chunk);
-                        (copying, fed)
-                    })
-                    .await;
-                let (step, copied) = fed.map_err(PassError::Damaged)?;
-                self.sys.pace().await;
-                if copying.take_changed() && log.is_none() {
-                    log = Some(self.copy_unchanged(first, &file, copy.bytes, throttle).await?);
-                }
-                let position = FilePosition(copy.bytes);
-                let slices: Vec<Bytes> = copied.into_iter().map(|batch| copy.add(batch)).collect();
-                if let Some(log) = log.as_ref().filter(|_| !slices.is_empty()) {
-                    let written = slices.iter().map(Bytes::len).sum();
-                    self.sys.write_at(log, position, slices).await?;
-                    throttle.count(self, written).await?;
-                }
-                cursor.advance(step)?;
-            }
-        }
-        let aborted = to_bytes(&copying.take_aborted());
-        let Some(log) = log else { return Ok((copying, before, None)) };
-        Ok((copying, before, Some(self.finish_copy(copy, &log, aborted).await?)))
-    }
-
-    /// Size of a segment that has ended, and the base offset of the next.
-    fn ended_segment(&self, base: Offset) -> Option<(u64, Offset)> {
-        let machine = self.machine();
-        let segments = machine.segments();
-        let index = segments.iter().position(|segment| segment.base == base)?;
-        Some((segments.get(index)?.bytes, segments.get(index + 1)?.base))
-    }
-
-    /// Begins the copy of a segment with its first `bytes`.
-    async fn copy_unchanged(
-        &self,
-        base: Offset,
-        source: &ReadHandle<S::File>,
-        bytes: u64,
-        throttle: &mut Throttle,
-    ) -> Result<S::File, PassError> {
-        let log = self.create_cleaned(base, SegmentFileKind::Log).await?;
-        let mut cursor = SegmentCursor::new(bytes);
-        while let Some(chunk) = self.read_chunk(source, &mut cursor, throttle).await? {
-            let consumed_bytes = chunk.len();
-            self.sys.write_at(&log, cursor.position, vec![chunk]).await?;
-            throttle.count(self, consumed_bytes).await?;
-            cursor.advance(Step { consumed_bytes, needed_bytes: 0 })?;
-        }
-        Ok(log)
-    }
-
-    async fn create_cleaned(&self, base: Offset, kind: SegmentFileKind) -> io::Result<S::File> {
-        let path = staged_path_of(self.local.files.directory(), base, kind, FileStage::Cleaned);
-        let file = self.local.files.open(path, OpenMode::Create).await?;
-        self.sys.truncate(&file, 0).await?;
-        Ok(file)
-    }
-
-    /// Writes the indexes of a copy, and syncs all of it.
-    async fn finish_copy(
-        &self,
-        mut copy: SegmentCopy,
-        log: &S::File,
-        aborted: Bytes,
-    ) -> Result<CleanedSegment, PassError> {
-        copy.index.finish();
-        let UnwrittenEntries { offset_entries, time_entries, .. } = copy.index.take_unwritten();
-        let transaction_index_bytes = aborted.len() as u64;
-        for (kind, entries) in [
-            (SegmentFileKind::OffsetIndex, offset_entries),
-            (SegmentFileKind::TimeIndex, time_entries),
-            (SegmentFileKind::TransactionIndex, aborted),
-        ] {
-            if kind == SegmentFileKind::TransactionIndex && entries.is_empty() {
-                continue;
-            }
-            let file = self.create_cleaned(copy.base, kind).await?;
-            if !entries.is_empty() {
-                self.sys.write_at(&file, FilePosition(0), vec![entries]).await?;
-            }
-            self.sys.sync_data(&file).await?;
-        }
-        self.sys.sync_data(log).await?;
-        self.check_interrupted()?;
-        let segment = Segment {
-            bytes: copy.bytes,
-            first_timestamp: copy.first_timestamp,
-            largest: copy.index.largest(),
-            ..Segment::new(copy.base, self.sys.wall())
-        };
-        Ok(CleanedSegment { segment, transaction_index_bytes })
     }
 }

@@ -22,7 +22,7 @@ impl<S: Sys> Pass<'_, S> {
             }
             return Err(error.into());
         }
-        // From here on a start would finish the swap, so there is no way back.
+        // The swap is committed: after a crash, the next start would finish it.
         let swapped = async {
             let deleted = self.maintenance.replace_segments(bases, &cleaned, &kinds).await?;
             self.local.sync_directory().await?;

@@ -1,7 +1,7 @@
 //! Copies the files of a log, in passes. Each pass brings the copy to the state that the log had at its beginning.
 //!
 //! A `.log` only grows, so a pass continues it. The other files of an ended segment no longer change, and are copied
-//! once. Those that may change in place wait for the last pass, during which nothing writes to the log.
+//! once. Files that may change in place wait for the last pass, during which nothing writes to the log.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,6 +24,24 @@ use crate::storage::log::PartitionLog;
 use crate::sys::{DirectoryEntry, OpenMode, Sys};
 use crate::task_sync::{LocalBoxFuture, all_of};
 
+/// The copy of a log in the target directory of its move.
+pub(crate) struct LogCopy<S: Sys> {
+    pub(in crate::storage) log: Rc<PartitionLog<S>>,
+    pub(crate) folder: MoveFolder,
+    pub(in crate::storage) target: Rc<Disk<S>>,
+    /// The length of each copied file.
+    lengths: BTreeMap<String, u64>,
+    /// The total length of the copied `.log` files.
+    segment_bytes: u64,
+    /// The files that this pass has yet to copy, in reverse order.
+    due: Vec<DueFile>,
+    /// The source and the target of the file that is partly copied.
+    open: Option<FilePair<S::File>>,
+    is_last_pass: bool,
+    unsynced: Vec<S::File>,
+    unsynced_bytes: u64,
+}
+
 /// A file that the current pass copies.
 struct DueFile {
     name: String,
@@ -35,23 +53,6 @@ struct DueFile {
 struct FilePair<File> {
     source: ReadHandle<File>,
     target: File,
-}
-
-pub(crate) struct LogCopy<S: Sys> {
-    pub(in crate::storage) log: Rc<PartitionLog<S>>,
-    pub(crate) folder: MoveFolder,
-    pub(in crate::storage) target: Rc<Disk<S>>,
-    /// The length of each copied file.
-    lengths: BTreeMap<String, u64>,
-    /// The sum of those of the `.log` files.
-    segment_bytes: u64,
-    /// The next one is the last.
-    due: Vec<DueFile>,
-    /// The files of that one, once it is begun.
-    open: Option<FilePair<S::File>>,
-    is_last_pass: bool,
-    unsynced: Vec<S::File>,
-    unsynced_bytes: u64,
 }
 
 impl<S: Sys> LogCopy<S> {
@@ -83,7 +84,7 @@ impl<S: Sys> LogCopy<S> {
         sys.create_directory(path.clone()).await?;
         self.log.local.files.open(self.folder.mark_in(&path), OpenMode::Create).await?;
         self.log.local.files.open(path.join(UNFINISHED), OpenMode::Create).await?;
-        // The copy may be all that is left one day, and only this file knows the remote records of a tiered log.
+        // Copy the leader epochs first. If the source is lost, a tiered log needs them to find its remote records.
         if let Some(epochs) = sys.read_file(self.log.local.files.directory().join(LEADER_EPOCH_FILE)).await? {
             self.lengths.insert(LEADER_EPOCH_FILE.to_owned(), epochs.len() as u64);
             sys.replace_file(&path.join(LEADER_EPOCH_FILE), epochs).await?;
@@ -125,7 +126,7 @@ impl<S: Sys> LogCopy<S> {
         })
     }
 
-    /// Takes the file out of `obsolete` if its copy can stay.
+    /// Decides whether this pass copies a file. Removes it from `obsolete` if its existing copy is still valid.
     fn plan_file(&mut self, entry: DirectoryEntry, active: Offset, obsolete: &mut BTreeMap<String, u64>) {
         let DirectoryEntry { name, len, .. } = entry;
         let is_settled = match SegmentFile::parse(&name) {
@@ -214,7 +215,7 @@ impl<S: Sys> LogCopy<S> {
         Ok(bytes)
     }
 
-    /// `None` if the file has expired since it was listed.
+    /// Opens a file and its copy. Returns `None` if retention has removed the file since it was listed.
     async fn open_files(&mut self, name: &str) -> io::Result<Option<FilePair<S::File>>> {
         if self.open.is_some() {
             return Ok(self.open.take());
@@ -230,7 +231,7 @@ impl<S: Sys> LogCopy<S> {
         all_of(files.map(|file| sys.sync_data(file)).collect()).await.into_iter().collect::<io::Result<()>>()?;
         self.unsynced.clear();
         self.unsynced_bytes = 0;
-        // A directory without a floor counts no bytes.
+        // Without a minimum of free space, nothing else checks that the target has room.
         if self.target.floor().bytes() == 0
             && sys.disk_space(self.folder.root.clone()).await?.usable_bytes < self.due_bytes() + MOVE_MARGIN_BYTES
         {
@@ -251,7 +252,7 @@ impl<S: Sys> LogCopy<S> {
         writer.open_active_copy(&path).await
     }
 
-    /// Another program may have removed a file from either folder.
+    /// Checks that the copy is complete, because another program may have removed a file from either folder.
     async fn check_files(&self) -> io::Result<()> {
         let entries = self.log.sys.list(self.folder.path()).await?;
         let whole = entries.iter().filter(|entry| self.lengths.get(&entry.name) == Some(&entry.len)).count();

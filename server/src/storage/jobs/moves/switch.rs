@@ -1,4 +1,4 @@
-//! The two moments at which a move has its log to itself: before the copy, and when the log switches to it.
+//! The two steps of a move that need exclusive access to the log: before the copy, and when the log switches to it.
 
 use std::io;
 use std::path::PathBuf;
@@ -29,24 +29,21 @@ impl From<io::Error> for SwitchError {
     }
 }
 
-/// Ends any cleaning, and makes the files agree with the state. So a log can also leave a full disk.
-pub(crate) async fn begin_move<S: Sys>(log: &Rc<PartitionLog<S>>) -> io::Result<()> {
-    log.jobs.moving.is_copied.set(true);
-    let exclusive = log.exclusive(Backlog::Held).await;
-    let needs_reopen = log.state() == State::Paused && log.needs_reopen();
-    let reopened = if needs_reopen { exclusive.reopen().await } else { Ok(()) };
-    log.jobs.moving.is_copy_outdated.set(false);
-    exclusive.into_appender().resume();
-    reopened.and_then(|()| check_may_switch(log))
-}
-
-fn check_may_switch<S: Sys>(log: &PartitionLog<S>) -> io::Result<()> {
-    if log.is_intact() && !log.is_copy_outdated() { Ok(()) } else { Err(io::Error::other(MoveError::Offline)) }
-}
-
 impl<S: Sys> LogCopy<S> {
-    /// Completes the copy, and makes it the log. The target's checkpoints must have the log already. `check` has the
-    /// last word before the commit, and `on_switched` runs before any other task sees the new directory.
+    /// Prepares a log for its copy. Stops any cleaning, and reopens the log after a failed write, so that it can also
+    /// move off a full disk.
+    pub(crate) async fn begin_move(log: &Rc<PartitionLog<S>>) -> io::Result<()> {
+        log.jobs.moving.is_copied.set(true);
+        let exclusive = log.exclusive(Backlog::Held).await;
+        let needs_reopen = log.state() == State::Paused && log.needs_reopen();
+        let reopened = if needs_reopen { exclusive.reopen().await } else { Ok(()) };
+        log.jobs.moving.is_copy_outdated.set(false);
+        exclusive.into_appender().resume();
+        reopened.and_then(|()| check_may_switch(log))
+    }
+
+    /// Completes the copy, and makes it the log. The target's checkpoints must have the log already. `check` runs just
+    /// before the commit and can cancel it, and `on_switched` runs before any other task sees the new directory.
     pub(crate) async fn switch(
         &mut self,
         check: &dyn Fn() -> io::Result<()>,
@@ -58,7 +55,7 @@ impl<S: Sys> LogCopy<S> {
         let switched = self.switch_alone(&writer, check).await.inspect(|()| on_switched());
         drop(writer);
         if self.log.is_intact() {
-            // A request for a sync has had no effect meanwhile.
+            // Sync requests were ignored while syncs were paused.
             self.log.local.request_sync();
         }
         exclusive.into_appender().resume();
@@ -110,6 +107,10 @@ impl<S: Sys> LogCopy<S> {
             SwitchError::InDoubt
         })
     }
+}
+
+fn check_may_switch<S: Sys>(log: &PartitionLog<S>) -> io::Result<()> {
+    if log.is_intact() && !log.is_copy_outdated() { Ok(()) } else { Err(io::Error::other(MoveError::Offline)) }
 }
 
 /// Whether a rename with this error has certainly not happened. A mount point is busy, and overlayfs answers EXDEV for

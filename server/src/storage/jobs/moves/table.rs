@@ -30,7 +30,7 @@ pub(crate) struct LogMove {
     pub(crate) owner: ShardId,
     pub(crate) source: DiskId,
     pub(crate) target: DiskId,
-    /// The bytes per second of the balance that has asked for it.
+    /// The rate limit in bytes per second, if a balancing of the disks has requested the move.
     pub(crate) rate: Option<u64>,
     /// The size of the log's segments.
     pub(crate) bytes: u64,
@@ -53,20 +53,120 @@ impl LogMove {
     }
 }
 
-/// Tells a move from earlier and later ones of its log.
+/// Distinguishes a move from earlier and later ones of its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MoveId {
     pub(crate) key: PartitionKey,
     number: u64,
 }
 
-/// All threads share it. Only the owner of a log changes its move.
+/// The moves of a node, which all threads share. Only the owner of a log changes its move.
 #[derive(Debug, Default)]
 pub(crate) struct LogMoves(Mutex<Table>);
 
+impl LogMoves {
+    /// All moves, sorted by their keys.
+    pub(crate) fn list(&self) -> Vec<(PartitionKey, LogMove)> {
+        self.lock().moves.iter().map(|(key, it)| (*key, it.state)).collect()
+    }
+
+    /// The move of a log that is still in its source.
+    pub(crate) fn pending(&self, key: PartitionKey) -> Option<(MoveId, LogMove)> {
+        let NumberedMove { number, state: found } = *self.lock().moves.get(&key)?;
+        (!found.is_switched).then_some((MoveId { key, number }, found))
+    }
+
+    pub(crate) fn incoming_bytes(&self, target: DiskId) -> u64 {
+        self.lock().incoming_bytes.get(target.index()).copied().unwrap_or(0)
+    }
+
+    /// Queues a move in place of any other of that log. True if the caller must start a task that takes the
+    /// [`next`](Self::next) ones.
+    pub(crate) fn add(&self, key: PartitionKey, new: LogMove) -> bool {
+        let table = &mut *self.lock();
+        table.remove(key);
+        table.last_number += 1;
+        table.moves.insert(key, NumberedMove { number: table.last_number, state: new });
+        table.queue.insert(table.last_number, key);
+        table.incoming_bytes.resize(table.incoming_bytes.len().max(new.target.index() + 1), 0);
+        table.incoming_bytes[new.target.index()] += new.remaining_bytes();
+        table.may_begin(key, new.target)
+    }
+
+    /// Takes the oldest move that may begin. After `None`, the task must end.
+    pub(crate) fn next(&self) -> Option<(MoveId, ShardId)> {
+        let table = &mut *self.lock();
+        let (&number, &key) =
+            table.queue.iter().find(|(_, key)| table.may_begin(**key, table.moves[*key].state.target))?;
+        table.queue.remove(&number);
+        let id = MoveId { key, number };
+        let LogMove { owner, target, .. } = table.moves[&key].state;
+        table.running.push(Running { id, target, idle_ms: 0 });
+        Some((id, owner))
+    }
+
+    /// Notes that a move no longer runs. Call it for each move that [`next`](Self::next) has returned.
+    pub(crate) fn note_returned(&self, id: MoveId) {
+        let running = &mut self.lock().running;
+        if let Some(place) = running.iter().position(|it| it.id == id) {
+            running.swap_remove(place);
+        }
+    }
+
+    /// Adds `ms` to the idle time of a running move. Returns its target if it has just begun to hang.
+    pub(crate) fn note_idle(&self, id: MoveId, ms: u64) -> Option<DiskId> {
+        let table = &mut *self.lock();
+        let running = table.find_running(id).filter(|it| !it.hangs())?;
+        running.idle_ms += ms;
+        running.hangs().then_some(running.target)
+    }
+
+    /// The number of moves that share the throttle. It exceeds 1 if a move goes on after a hang.
+    pub(crate) fn copying(&self) -> u64 {
+        self.lock().running.iter().filter(|it| !it.hangs()).count() as u64
+    }
+
+    /// Changes anything but the target, and returns the result. `None` if the move was cancelled or replaced.
+    /// It counts as a step of the move.
+    pub(crate) fn update(&self, id: MoveId, change: &dyn Fn(&mut LogMove)) -> Option<LogMove> {
+        let table = &mut *self.lock();
+        if let Some(running) = table.find_running(id) {
+            running.idle_ms = 0;
+        }
+        let found = &mut table.moves.get_mut(&id.key).filter(|it| it.number == id.number)?.state;
+        table.incoming_bytes[found.target.index()] -= found.remaining_bytes();
+        change(found);
+        table.incoming_bytes[found.target.index()] += found.remaining_bytes();
+        Some(*found)
+    }
+
+    pub(crate) fn end(&self, id: MoveId) {
+        let mut table = self.lock();
+        if table.moves.get(&id.key).is_some_and(|it| it.number == id.number) {
+            table.remove(id.key);
+        }
+    }
+
+    pub(crate) fn cancel(&self, key: PartitionKey) -> Option<LogMove> {
+        self.lock().remove(key)
+    }
+
+    pub(crate) fn note_interrupted(&self, key: PartitionKey, target: DiskId) {
+        self.lock().interrupted.push((key, target));
+    }
+
+    pub(crate) fn take_interrupted(&self) -> Vec<(PartitionKey, DiskId)> {
+        std::mem::take(&mut self.lock().interrupted)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Table> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 #[derive(Debug, Default)]
 struct Table {
-    moves: BTreeMap<PartitionKey, (u64, LogMove)>,
+    moves: BTreeMap<PartitionKey, NumberedMove>,
     /// The moves that have not begun, by their numbers.
     queue: BTreeMap<u64, PartitionKey>,
     last_number: u64,
@@ -76,6 +176,13 @@ struct Table {
     running: Vec<Running>,
     /// The logs whose copies a crash has interrupted, with their targets.
     interrupted: Vec<(PartitionKey, DiskId)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct NumberedMove {
+    /// The number in its [`MoveId`].
+    number: u64,
+    state: LogMove,
 }
 
 #[derive(Debug)]
@@ -102,108 +209,9 @@ impl Table {
     }
 
     fn remove(&mut self, key: PartitionKey) -> Option<LogMove> {
-        let (number, removed) = self.moves.remove(&key)?;
+        let NumberedMove { number, state: removed } = self.moves.remove(&key)?;
         self.queue.remove(&number);
         self.incoming_bytes[removed.target.index()] -= removed.remaining_bytes();
         Some(removed)
-    }
-}
-
-impl LogMoves {
-    /// All moves, sorted by their keys.
-    pub(crate) fn list(&self) -> Vec<(PartitionKey, LogMove)> {
-        self.lock().moves.iter().map(|(key, (_, it))| (*key, *it)).collect()
-    }
-
-    /// The move of a log that is still in its source.
-    pub(crate) fn pending(&self, key: PartitionKey) -> Option<(MoveId, LogMove)> {
-        let (number, found) = *self.lock().moves.get(&key)?;
-        (!found.is_switched).then_some((MoveId { key, number }, found))
-    }
-
-    pub(crate) fn incoming_bytes(&self, target: DiskId) -> u64 {
-        self.lock().incoming_bytes.get(target.index()).copied().unwrap_or(0)
-    }
-
-    /// Queues a move in place of any other of that log. True if the caller must start a task that takes the
-    /// [`next`](Self::next) ones.
-    pub(crate) fn add(&self, key: PartitionKey, new: LogMove) -> bool {
-        let table = &mut *self.lock();
-        table.remove(key);
-        table.last_number += 1;
-        table.moves.insert(key, (table.last_number, new));
-        table.queue.insert(table.last_number, key);
-        table.incoming_bytes.resize(table.incoming_bytes.len().max(new.target.index() + 1), 0);
-        table.incoming_bytes[new.target.index()] += new.remaining_bytes();
-        table.may_begin(key, new.target)
-    }
-
-    /// Takes the oldest move that may begin. After `None`, the task must end.
-    pub(crate) fn next(&self) -> Option<(MoveId, ShardId)> {
-        let table = &mut *self.lock();
-        let (&number, &key) = table.queue.iter().find(|(_, key)| table.may_begin(**key, table.moves[*key].1.target))?;
-        table.queue.remove(&number);
-        let id = MoveId { key, number };
-        let LogMove { owner, target, .. } = table.moves[&key].1;
-        table.running.push(Running { id, target, idle_ms: 0 });
-        Some((id, owner))
-    }
-
-    /// Must follow each [`next`](Self::next).
-    pub(crate) fn note_returned(&self, id: MoveId) {
-        let running = &mut self.lock().running;
-        if let Some(place) = running.iter().position(|it| it.id == id) {
-            running.swap_remove(place);
-        }
-    }
-
-    /// Lets time pass for a running move. Returns its target if it has just begun to hang.
-    pub(crate) fn note_idle(&self, id: MoveId, ms: u64) -> Option<DiskId> {
-        let table = &mut *self.lock();
-        let running = table.find_running(id).filter(|it| !it.hangs())?;
-        running.idle_ms += ms;
-        running.hangs().then_some(running.target)
-    }
-
-    /// The number of moves that share the throttle. It exceeds 1 if a move goes on after a hang.
-    pub(crate) fn copying(&self) -> u64 {
-        self.lock().running.iter().filter(|it| !it.hangs()).count() as u64
-    }
-
-    /// Changes anything but the target, and returns the result. `None` if the move was cancelled or replaced.
-    /// It counts as a step of the move.
-    pub(crate) fn update(&self, id: MoveId, change: &dyn Fn(&mut LogMove)) -> Option<LogMove> {
-        let table = &mut *self.lock();
-        if let Some(running) = table.find_running(id) {
-            running.idle_ms = 0;
-        }
-        let (_, found) = table.moves.get_mut(&id.key).filter(|(number, _)| *number == id.number)?;
-        table.incoming_bytes[found.target.index()] -= found.remaining_bytes();
-        change(found);
-        table.incoming_bytes[found.target.index()] += found.remaining_bytes();
-        Some(*found)
-    }
-
-    pub(crate) fn end(&self, id: MoveId) {
-        let mut table = self.lock();
-        if table.moves.get(&id.key).is_some_and(|(number, _)| *number == id.number) {
-            table.remove(id.key);
-        }
-    }
-
-    pub(crate) fn cancel(&self, key: PartitionKey) -> Option<LogMove> {
-        self.lock().remove(key)
-    }
-
-    pub(crate) fn note_interrupted(&self, key: PartitionKey, target: DiskId) {
-        self.lock().interrupted.push((key, target));
-    }
-
-    pub(crate) fn take_interrupted(&self) -> Vec<(PartitionKey, DiskId)> {
-        std::mem::take(&mut self.lock().interrupted)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -24,19 +24,21 @@ use crate::storage::log::{DELETION_FILE, PartitionLog};
 use crate::storage::state::State;
 use crate::sys::{Class, OpenMode, Sys};
 
-/// The segments that are to precede a log. Its owner must [discard](Self::discard) it at the end.
+/// The segments that are to precede a log. Always call [`discard`](Self::discard) at the end, which removes unused
+/// files.
 pub(crate) struct EarlierSegments<'a, S: Sys> {
     log: &'a Rc<PartitionLog<S>>,
     /// The base offset of the log's first segment.
     end: Offset,
     /// The base offsets of all files that were made.
     begun: Vec<Offset>,
-    /// The `.log` of the last one, until it has ended.
+    /// The `.log` of the segment that is being written.
     file: Option<S::File>,
     ended: Vec<CleanedSegment>,
 }
 
-/// Makes or withdraws the request, and stores that in the background. The next call repeats a failed write.
+/// Makes or withdraws the request to delete the log's remote segments, and stores that in the background. The next call
+/// repeats a failed write.
 pub(crate) fn request_remote_deletion<S: Sys>(log: &Rc<PartitionLog<S>>, is_made: bool) {
     if log.remote.is_none() {
         return;
@@ -53,25 +55,7 @@ pub(crate) fn request_remote_deletion<S: Sys>(log: &Rc<PartitionLog<S>>, is_made
     });
 }
 
-async fn store_deletion_request<S: Sys>(log: &PartitionLog<S>) -> io::Result<()> {
-    let _maintenance = log.local.maintenance().await;
-    let request = &log.jobs.deletion;
-    let is_made = request.is_made.get();
-    if !log.is_intact() || request.is_stored.get() == is_made {
-        return Ok(());
-    }
-    let path = log.local.files.directory().join(DELETION_FILE);
-    if is_made {
-        log.local.files.open(path, OpenMode::Create).await?;
-    } else {
-        remove_all(&log.sys, [path]).await?;
-    }
-    log.local.sync_directory_or_fence().await?;
-    request.is_stored.set(is_made);
-    Ok(())
-}
-
-/// Whether earlier segments may be written now. They must not take the room of producers.
+/// Whether earlier segments may be written now. They must not use up the disk space that producers need.
 pub(crate) fn takes_earlier_segments<S: Sys>(log: &PartitionLog<S>) -> bool {
     log.machine().lacks_records()
         && log.state() == State::Serving
@@ -126,7 +110,7 @@ impl<'a, S: Sys> EarlierSegments<'a, S> {
     /// Puts the segments in front of the log.
     ///
     /// # Errors
-    /// As above. The log may have got some of them.
+    /// A file cannot be renamed or synced, or the log has changed. Some segments may already be part of the log.
     pub(crate) async fn prepend(&mut self) -> io::Result<()> {
         let log = self.log;
         while let Some(fetched) = self.ended.pop() {
@@ -184,4 +168,22 @@ impl<'a, S: Sys> EarlierSegments<'a, S> {
         }
         self.log.sys.sync_data(&file).await
     }
+}
+
+async fn store_deletion_request<S: Sys>(log: &PartitionLog<S>) -> io::Result<()> {
+    let _maintenance = log.local.maintenance().await;
+    let request = &log.jobs.deletion;
+    let is_made = request.is_made.get();
+    if !log.is_intact() || request.is_stored.get() == is_made {
+        return Ok(());
+    }
+    let path = log.local.files.directory().join(DELETION_FILE);
+    if is_made {
+        log.local.files.open(path, OpenMode::Create).await?;
+    } else {
+        remove_all(&log.sys, [path]).await?;
+    }
+    log.local.sync_directory_or_fence().await?;
+    request.is_stored.set(is_made);
+    Ok(())
 }

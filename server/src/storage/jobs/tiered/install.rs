@@ -1,5 +1,5 @@
-//! Lets a log go on behind remote records that it has never stored: that of a follower which is behind its leader's
-//! local start, and that of a leader without a log.
+//! Lets a log continue after remote records that it has never stored. A follower needs this when it is behind its
+//! leader's local log start, and a leader when it has lost its log.
 //!
 //! The downloads hold no lock of the log, so an election does not wait for them. They change nothing on the disk. The
 //! truncation that follows (`local::truncation`) has the steps there, and the state after a crash.
@@ -73,7 +73,8 @@ fn tier_if_tiered<S: Sys>(log: &PartitionLog<S>) -> Option<&RemoteTier<S>> {
     Some(&remote.tier)
 }
 
-/// Without a `log_start`, the log begins with its first remote record.
+/// Downloads the state at the end of `copy`, and replaces the local log with it. Without a `log_start`, the log begins
+/// with its first remote record.
 #[inline(never)]
 fn install<'a, S: Sys>(
     log: &'a Rc<PartitionLog<S>>,

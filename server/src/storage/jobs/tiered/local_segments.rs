@@ -41,8 +41,8 @@ pub(crate) async fn end_active_segment<S: Sys>(log: &Rc<PartitionLog<S>>) {
     }
 }
 
-/// Raises the local start to the result of `copied_to`, and removes the segments below it. That is called once
-/// nothing can truncate the log, and names an offset below which all local records have a durable copy.
+/// Raises the local start to the result of `copied_to`, and removes the segments below it. `copied_to` is called once
+/// nothing can truncate the log, and returns an offset below which all local records have a durable copy.
 ///
 /// # Errors
 /// The leader epochs or the producers could not be written, or a file could not be removed. The next call tries
@@ -55,7 +55,7 @@ pub(crate) async fn remove_copied_segments<S: Sys>(
     if !log.is_intact() {
         return Ok(());
     }
-    // Order: only that file knows the epochs of remote records, and with them the log's start.
+    // Order: after the removal, only the leader epoch file has the epochs of remote records and the log start.
     log.local.write_leader_epochs().await?;
     let offset = copied_to();
     let base = log.machine().segment_start_at(offset);
@@ -76,7 +76,7 @@ pub(crate) async fn remove_copied_segments<S: Sys>(
 /// Raises the log start of a tiered log, and removes the local segments below it.
 ///
 /// # Errors
-/// As above.
+/// A file could not be written or removed. The next call tries again.
 pub(crate) async fn expire_below<S: Sys>(
     log: &Rc<PartitionLog<S>>,
     log_start: Offset,

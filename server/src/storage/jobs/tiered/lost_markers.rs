@@ -38,9 +38,15 @@ pub(crate) enum MarkerError {
 /// The transactions that have had a marker, by the copy with their first record.
 #[derive(Default)]
 struct Decided {
-    copied: BTreeMap<Uuid, (Readable, Vec<OpenTransaction>)>,
-    /// They abort, until a copy says otherwise.
+    copied: BTreeMap<Uuid, BegunInCopy>,
+    /// The markers to write. Each is an abort unless a remote segment shows that its transaction was committed.
     markers: Vec<MarkerItem>,
+}
+
+/// A remote segment, and the transactions whose first records it has.
+struct BegunInCopy {
+    copy: Readable,
+    transactions: Vec<OpenTransaction>,
 }
 
 /// Writes the lost markers, and ends the doubt.
@@ -53,7 +59,7 @@ pub(crate) fn restore_markers<'a, S: Sys>(
         if let Some(remote) = log.remote.as_ref().filter(|_| log.is_tiered()) {
             let decided = decided_among(log, doubted, &remote.load_history(Freshness::Current).await?);
             let mut committed = BTreeSet::new();
-            for (copy, transactions) in decided.copied.into_values() {
+            for BegunInCopy { copy, transactions } in decided.copied.into_values() {
                 let (keys, indexes) = remote.download_indexes(&copy).await?;
                 let found = log.sys.spawn_blocking(move || committed_among(&transactions, &indexes, copy.segment.end));
                 committed.extend(found.await.map_err(|error| damaged(&keys.indexes, &error))?);
@@ -76,8 +82,9 @@ fn decided_among<S: Sys>(log: &PartitionLog<S>, doubted: &Doubted, history: &Rem
         let Some(start) = entry.transaction_start.map(|start| start.max(machine.log_start())) else { continue };
         match history.find(start, machine.lineage()) {
             Some(copy) => {
-                let (_, transactions) = decided.copied.entry(copy.segment.id).or_insert((copy, Vec::new()));
-                transactions.push(OpenTransaction { producer, start });
+                let begun =
+                    decided.copied.entry(copy.segment.id).or_insert(BegunInCopy { copy, transactions: Vec::new() });
+                begun.transactions.push(OpenTransaction { producer, start });
             }
             // The history has a gap.
             None if machine.is_remote(start) => {}

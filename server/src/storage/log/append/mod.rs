@@ -89,7 +89,11 @@ impl MarkerItem {
         let options =
             BatchOptions { producer_id: self.producer, producer_epoch: self.epoch, ..BatchOptions::default() };
         let batch = self.marker.batch(options, now)?;
-        Ok(Incoming::Marker(ValidBatch::internal(batch), self.marker, self.raises_epoch))
+        Ok(Incoming::Marker {
+            batch: ValidBatch::internal(batch),
+            marker: self.marker,
+            raises_epoch: self.raises_epoch,
+        })
     }
 }
 
@@ -100,27 +104,38 @@ pub enum Incoming {
     /// Its validation would block the shard for too long. A helper thread does it while the batch keeps its position in
     /// the queue.
     Unopened(ProducedRecords, Arc<AppendRules>, Validation),
-    /// A transaction marker, and whether ending the transaction has bumped the producer's epoch.
-    Marker(ValidBatch, EndMarker, bool),
-    /// A batch of the leader's log, its content if it is a marker, and the end offset of the previous batch.
-    Replicated(Batch, Option<EndMarker>, Offset),
+    /// A transaction marker.
+    Marker {
+        batch: ValidBatch,
+        marker: EndMarker,
+        /// Ending the transaction has bumped the producer's epoch (KIP-890).
+        raises_epoch: bool,
+    },
+    /// A batch of the leader's log.
+    Replicated {
+        batch: Batch,
+        /// The content of the batch, if it is a transaction marker.
+        marker: Option<EndMarker>,
+        /// The end offset of the previous batch.
+        previous_end: Offset,
+    },
 }
 
 impl Incoming {
     /// Header of the batch; `None` if it cannot be read or has an old format.
     pub(crate) fn header(&self) -> Option<BatchHeader> {
         match self {
-            Self::Valid(batch) | Self::Marker(batch, ..) => Some(*batch.header()),
+            Self::Valid(batch) | Self::Marker { batch, .. } => Some(*batch.header()),
             Self::Unopened(records, ..) => records.batch_header().copied(),
-            Self::Replicated(batch, ..) => Some(*batch.header()),
+            Self::Replicated { batch, .. } => Some(*batch.header()),
         }
     }
 
     fn bytes(&self) -> usize {
         match self {
-            Self::Valid(batch) | Self::Marker(batch, ..) => batch.size_bytes(),
+            Self::Valid(batch) | Self::Marker { batch, .. } => batch.size_bytes(),
             Self::Unopened(records, ..) => records.bytes().len(),
-            Self::Replicated(batch, ..) => batch.bytes().len(),
+            Self::Replicated { batch, .. } => batch.bytes().len(),
         }
     }
 }
@@ -157,12 +172,11 @@ impl<S: Sys> PartitionLog<S> {
         QueuedBatch { batch, since: self.sys.recent(), acks, follows: false, result }
     }
 
-    /// Puts a batch into the queue, and starts the task that takes from it unless it runs or the write batcher defers
-    /// it.
+    /// Queues a batch. Starts the queue's task, unless that is already running or the write batcher defers the write.
     pub(super) fn enqueue(self: &Rc<Self>, queued: QueuedBatch) {
         self.markers.supersede(|| queued.batch.header().map(|header| header.producer_id()));
         // Order: producers look for the leader after this error, but not after NOT_ENOUGH_REPLICAS.
-        if !matches!(queued.batch, Incoming::Replicated(..))
+        if !matches!(queued.batch, Incoming::Replicated { .. })
             && let Err(error) = self.check_leads()
         {
             return queued.refuse(error);
@@ -202,7 +216,7 @@ impl<S: Sys> PartitionLog<S> {
         }
     }
 
-    /// Runs the queue's task if the caller has got the append lock. Otherwise its holder handles the queue.
+    /// Runs the queue's task with `writer`. If there is none, the current holder of the append lock handles the queue.
     fn start_drain(self: &Rc<Self>, writer: Option<Writer<S>>) {
         if let Some(writer) = writer {
             self.schedule_housekeeping();

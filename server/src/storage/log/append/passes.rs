@@ -1,7 +1,7 @@
 //! Counts the passes over many logs that are in progress.
 //!
-//! A pass takes several turns. A reader that is woken after each of them would fetch its records in as many responses,
-//! so readers of heavy writes wait for the end of a pass.
+//! A pass yields to other tasks several times. A reader that is woken each time would get many small responses, so
+//! readers of heavy writes wait for the end of a pass.
 
 use std::cell::Cell;
 use std::rc::Rc;

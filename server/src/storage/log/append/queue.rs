@@ -21,7 +21,7 @@ pub(in crate::storage) struct QueuedBatch {
     /// When it was queued.
     pub(in crate::storage) since: Monotonic,
     pub(in crate::storage::log) acks: Acks,
-    /// See [`AppendItem`](super::AppendItem).
+    /// An earlier batch of the producer may have been refused: see [`AppendItem::follows`](super::AppendItem::follows).
     pub(in crate::storage::log) follows: bool,
     pub(in crate::storage) result: ResultSlot,
 }
@@ -59,7 +59,7 @@ impl AppendQueue {
 
     /// Header of the batch that is popped next, if that comes from a leader.
     pub(super) fn next_replicated(&self) -> Option<BatchHeader> {
-        self.batches.borrow().front().filter(|queued| matches!(queued.batch, Incoming::Replicated(..)))?.header()
+        self.batches.borrow().front().filter(|queued| matches!(queued.batch, Incoming::Replicated { .. }))?.header()
     }
 
     /// Returns the batch that was popped last to the front of the queue.
@@ -86,7 +86,8 @@ impl AppendQueue {
         self.is_roll_requested.set(true);
     }
 
-    /// Takes the request, to be followed by [`note_roll_attempt`](Self::note_roll_attempt).
+    /// Returns whether a roll was requested, and clears the request. If so, the caller must call
+    /// [`note_roll_attempt`](Self::note_roll_attempt).
     pub(super) fn take_roll_request(&self) -> bool {
         self.is_roll_requested.replace(false)
     }

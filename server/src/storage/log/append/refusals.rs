@@ -24,7 +24,7 @@ impl<S: Sys> Appender<S> {
         let machine = self.machine.borrow();
         // Leadership may have changed since the batch was queued.
         let is_led = matches!(machine.leadership(), Leadership::Ours(_));
-        if is_led == matches!(queued.batch, Incoming::Replicated(..)) {
+        if is_led == matches!(queued.batch, Incoming::Replicated { .. }) {
             return Some(self.led_elsewhere());
         }
         if queued.follows && queued.header().is_some_and(|it| machine.producers().may_lack_predecessor(&it)) {
@@ -37,7 +37,7 @@ impl<S: Sys> Appender<S> {
         if fits { None } else { self.floor_refusal(&machine, &queued.batch) }
     }
 
-    /// The answer to a batch below the floor; `None` if it is handled as usual.
+    /// The error for a batch while the disk is below its minimum free space; `None` if it is handled as usual.
     #[cold]
     fn floor_refusal(&self, machine: &Partition, batch: &Incoming) -> Option<AppendError> {
         let Incoming::Valid(batch) = batch else { return None };

@@ -33,13 +33,15 @@ impl<S: Sys> PartitionLog<S> {
         batches: impl IntoIterator<Item = Batch>,
     ) -> Result<(), AppendError> {
         let results = self.write_batcher.idle_results.take().unwrap_or_default();
-        let mut after = self.machine.borrow().log_end();
+        let mut previous_end = self.machine.borrow().log_end();
         // The batches of one response share their writes. None counts as replicated before its write has ended.
         self.write_batcher.set_enabled(true);
         for batch in batches {
-            let (marker, end) = (marker_of(&batch), batch.header().last_offset().plus(1));
-            let queued = self.queued(Incoming::Replicated(batch, marker, after), Acks::Leader, results.slot());
-            after = end;
+            let marker = marker_of(&batch);
+            let end = batch.header().last_offset().plus(1);
+            let queued =
+                self.queued(Incoming::Replicated { batch, marker, previous_end }, Acks::Leader, results.slot());
+            previous_end = end;
             self.enqueue(queued);
         }
         self.write_batcher.set_enabled(false);
@@ -106,7 +108,7 @@ impl<S: Sys> PartitionLog<S> {
         self.on_progress.borrow().is_none()
     }
 
-    /// Makes the high watermark of a log that is alone depend on other replicas. It stays where it is.
+    /// Makes the high watermark depend on other replicas from now on, without moving it.
     pub(crate) fn begin_replication(&self, on_progress: OnProgress<S>) {
         self.on_progress.replace(Some(on_progress));
         let high_watermark = self.machine.borrow().high_watermark();
@@ -129,7 +131,7 @@ impl<S: Sys> PartitionLog<S> {
         }
     }
 
-    /// Precedes the batches of a leader's response, which has this high watermark.
+    /// Records the high watermark of a leader's response. Call it before appending the batches of that response.
     pub(crate) fn expect_replicated(&self, leader_high_watermark: Offset) {
         self.machine.change(|machine| machine.expect_replicated(leader_high_watermark, self.sys.recent_wall()));
     }
@@ -139,7 +141,7 @@ impl<S: Sys> PartitionLog<S> {
         self.machine.change(Partition::begin_storing_start)
     }
 
-    /// Follows that write. Only a stored start is reported to the leader.
+    /// Records whether the log start was written to the checkpoint. Only a stored start is reported to the leader.
     pub(crate) fn end_storing_start(&self, is_stored: bool) {
         self.machine.change(|machine| machine.end_storing_start(is_stored));
     }

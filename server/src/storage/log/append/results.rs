@@ -54,7 +54,7 @@ impl AppendResults {
         let mut results = self.0.results.borrow_mut();
         let taken = read(results.drain(..));
         if self.0.missing.get() > 0 {
-            // A slot that is left may live as long as its partition lacks replicas.
+            // Free the memory: an unfilled slot keeps the list alive for as long as its partition lacks replicas.
             results.shrink_to_fit();
         }
         taken

@@ -13,12 +13,20 @@ use crate::sys::Sys;
 
 #[derive(Default)]
 pub(in crate::storage) struct Stall {
-    /// The offset at which appends have waited since the last sample, and for how many milliseconds.
-    waited: Cell<Option<(Offset, u64)>>,
-    /// A paused log tries its disk. Unlike the recovery that follows, this takes only a few system calls.
+    /// Set if appends were waiting at the last sample.
+    waited: Cell<Option<Wait>>,
+    /// A paused log is checking its disk for free space. Unlike the recovery that follows, this takes only a few system
+    /// calls.
     pub(super) is_probing: Cell<bool>,
-    /// The queue waits for a computation.
+    /// The queue waits for a helper thread to validate a batch.
     is_computing: Cell<bool>,
+}
+
+#[derive(Clone, Copy)]
+struct Wait {
+    /// The acknowledged offset, which has not moved during the wait.
+    offset: Offset,
+    ms: u64,
 }
 
 impl<S: Sys> PartitionLog<S> {
@@ -38,8 +46,8 @@ impl<S: Sys> PartitionLog<S> {
             return 0;
         }
         let waited_ms =
-            before.filter(|(offset, _)| *offset == stored).map_or(0, |(_, ms)| ms + HOUSEKEEPING_INTERVAL_MS);
-        self.stall.waited.set(Some((stored, waited_ms)));
+            before.filter(|wait| wait.offset == stored).map_or(0, |wait| wait.ms + HOUSEKEEPING_INTERVAL_MS);
+        self.stall.waited.set(Some(Wait { offset: stored, ms: waited_ms }));
         waited_ms
     }
 

@@ -144,8 +144,12 @@ impl<S: Sys> Appender<S> {
         let wall = self.sys.recent_wall();
         let admission = self.machine.change(|machine| match &queued.batch {
             Incoming::Valid(valid) => machine.admit(valid, wall),
-            Incoming::Marker(valid, marker, raises_epoch) => machine.admit_marker(valid, *marker, *raises_epoch, wall),
-            Incoming::Replicated(batch, marker, after) => machine.admit_replicated(batch, *marker, *after, wall),
+            Incoming::Marker { batch, marker, raises_epoch } => {
+                machine.admit_marker(batch, *marker, *raises_epoch, wall)
+            }
+            Incoming::Replicated { batch, marker, previous_end } => {
+                machine.admit_replicated(batch, *marker, *previous_end, wall)
+            }
             Incoming::Unopened(..) => unreachable!("it was opened when it was taken from the queue"),
         });
         self.counted_producers.update(&self.machine.borrow());
@@ -160,7 +164,7 @@ impl<S: Sys> Appender<S> {
                 let appended = Appended { base_offset, log_append_time, log_start };
                 group.appends.push(PendingAppend::new(queued, end, appended));
                 if group.batches.is_empty() {
-                    // It waits for its original only: no write will follow that answers it.
+                    // A duplicate waits only for its original, and no write follows that would acknowledge it.
                     self.pending.add(&mut group.appends);
                     self.acknowledge();
                 }

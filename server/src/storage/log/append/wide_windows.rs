@@ -7,18 +7,18 @@ use corelane_core::limits::WIDE_WINDOW_CHECK_MS;
 
 use crate::sys::Sys;
 
-/// The line of all shards.
+/// The queue of such validations, which all shards share.
 #[derive(Debug, Default)]
 pub(crate) struct WideWindows {
     begun: AtomicU64,
     ended: AtomicU64,
 }
 
-/// A place in the line, which is given up on drop.
+/// A place in the queue, which is given up on drop.
 pub(in crate::storage) struct Permit<'a>(&'a WideWindows);
 
 impl WideWindows {
-    /// Waits for those that have come earlier.
+    /// Waits until all earlier validations have ended.
     pub(super) async fn acquire<S: Sys>(&self, sys: &S) -> Permit<'_> {
         let place = self.begun.fetch_add(1, Ordering::Relaxed);
         let permit = Permit(self);

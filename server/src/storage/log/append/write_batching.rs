@@ -2,9 +2,9 @@
 //!
 //! While a connection has more requests buffered, appends to the partitions of its own shard are only queued. The
 //! connection starts the writes once no request is left, enough bytes have accumulated, or it must wait for anything
-//! else. Mail from other shards is handled in the same way. So no append waits here for a client, a device or another
-//! shard, and a single append is written at once. Writes beyond the shard's budget wait for a turn. A later append to
-//! the same partition stays behind them in its queue.
+//! else. Messages from other shards are handled in the same way. So no append waits here for a client, a device or
+//! another shard, and a single append is written at once. Writes beyond the shard's budget wait for a turn. A later
+//! append to the same partition stays behind them in its queue.
 //!
 //! These batches are in the row *queued* of the table in [`append`](super): not acknowledged, visible
 //! to nobody, gone after a crash.
@@ -29,7 +29,7 @@ pub(crate) struct WriteBatcher<S: Sys> {
     logs: RefCell<Vec<Rc<PartitionLog<S>>>>,
     pub(crate) passes: Rc<Passes>,
     idle_runner: Cell<Option<TaskRunner<S>>>,
-    /// For the next append of a follower.
+    /// A result list that the next append of a follower reuses.
     pub(super) idle_results: Cell<Option<AppendResults>>,
 }
 
@@ -62,7 +62,7 @@ impl<S: Sys> WriteBatcher<S> {
             return false;
         }
         self.bytes.set(self.bytes.get() + bytes);
-        // A pass may have the log already, and be far from it.
+        // A pass in progress may already list the log, but take long to reach it. So list it again.
         if log.local.defer_writer() || self.passes.is_any_open() {
             self.logs.borrow_mut().push(Rc::clone(log));
         }

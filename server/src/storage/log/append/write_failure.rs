@@ -48,7 +48,7 @@ pub(in crate::storage) struct WriteFailure {
     message: RefCell<String>,
     /// The time of the last attempt to reopen the log.
     tried_at: Cell<Monotonic>,
-    /// That attempt failed.
+    /// The last attempt to reopen the log failed.
     is_lasting: Cell<bool>,
     confirm_settings: Option<ConfirmSettings>,
 }
@@ -113,7 +113,7 @@ impl<S: Sys> PartitionLog<S> {
         });
     }
 
-    /// Whether no newer settings are on their way to this log, and it is still paused.
+    /// Waits for the newest settings of the topic. Returns whether the log has them and is still paused.
     async fn confirms_settings(&self) -> bool {
         let Some(confirm) = &self.write_failure.confirm_settings else { return true };
         confirm(self.key.topic).await && self.state.get() == State::Paused

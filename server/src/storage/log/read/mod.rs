@@ -1,6 +1,9 @@
 //! Reads a log: finds records by offset or by time, and the ends of leader epochs.
 //!
 //! Records below the local start come from the log's [`RemoteReader`], and all others from its [`LocalLog`].
+//!
+//! [`RemoteReader`]: crate::storage::remote::RemoteReader
+//! [`LocalLog`]: crate::storage::local::LocalLog
 
 pub(super) mod offsets;
 pub(super) mod remote;
@@ -51,8 +54,8 @@ pub struct ReadResult<File> {
     pub last_stable_offset: Offset,
     /// First offset of the log; −1 with an error.
     pub log_start: Offset,
-    /// Set if the reader's log has diverged from this one: the last common epoch, and where it ends here (KIP-595).
-    pub diverging: Option<(LeaderEpoch, Offset)>,
+    /// Set if the reader's log has diverged from this one (KIP-595).
+    pub diverging: Option<Divergence>,
     /// The leader, with an error that may come from stale metadata of the reader (KIP-951).
     pub leader: Option<(NodeId, LeaderEpoch)>,
     /// The preferred read replica for a consumer.
@@ -69,6 +72,15 @@ pub struct ReadResult<File> {
     /// For a reader of committed data, the aborted transactions that have records in the range's whole batches.
     /// `None` if there are too many for a plan. The range must not be sent then.
     pub aborted: Option<Vec<AbortedTransaction>>,
+}
+
+/// The point at which a reader's log diverges from this one.
+#[derive(Clone, Copy, Debug)]
+pub struct Divergence {
+    /// The last leader epoch that both logs have.
+    pub epoch: LeaderEpoch,
+    /// The end of that epoch in this log.
+    pub end: Offset,
 }
 
 impl<File> ReadResult<File> {
@@ -91,9 +103,10 @@ impl<File> ReadResult<File> {
         }
     }
 
-    /// The same result. The records and their aborted transactions move there.
+    /// Returns a copy of the result, and moves the records and their aborted transactions into it.
     pub(crate) fn take_records(&mut self) -> Self {
-        let (range, goes_on) = (self.range.take(), std::mem::take(&mut self.goes_on));
+        let range = self.range.take();
+        let goes_on = std::mem::take(&mut self.goes_on);
         Self { range, remote: self.remote.take(), goes_on, aborted: self.aborted.replace(Vec::new()), ..*self }
     }
 
@@ -115,7 +128,8 @@ pub(crate) fn is_enough<'a, File: 'a>(
     partitions: usize,
     bytes_min: u64,
 ) -> bool {
-    let (mut bytes, mut unknown) = (0, 0);
+    let mut bytes = 0;
+    let mut unknown = 0;
     for result in results {
         // A partition that is unknown or denied does not end the wait, unless all are.
         let is_unknown = matches!(result.error, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID);
@@ -152,17 +166,6 @@ pub struct EpochEndResult {
     pub end: Offset,
 }
 
-/// Refuses a client whose leader epoch is not the partition's.
-fn check_epoch<S: Sys>(log: &PartitionLog<S>, known: LeaderEpoch) -> Result<(), ErrorCode> {
-    let current = log.machine.borrow().leader_epoch();
-    match known {
-        LeaderEpoch::NONE => Ok(()),
-        older if older < current => Err(ErrorCode::FENCED_LEADER_EPOCH),
-        newer if newer > current => Err(ErrorCode::UNKNOWN_LEADER_EPOCH),
-        _ => Ok(()),
-    }
-}
-
 /// A partition's log, or the error for requests to that partition.
 pub(crate) type LogOrError<S> = Result<Rc<PartitionLog<S>>, ErrorCode>;
 
@@ -175,67 +178,12 @@ pub(crate) fn readable<S: Sys>(log: LogOrError<S>) -> LogOrError<S> {
     open(log)
 }
 
-/// Refuses a log whose files cannot be read.
-fn open<S: Sys>(log: Rc<PartitionLog<S>>) -> LogOrError<S> {
-    match log.state() {
-        // Any other answer would make the reader believe that its offset is gone.
-        State::Serving | State::Paused if log.awaits_remote_history() => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
-        State::Serving | State::Paused => Ok(log),
-        State::Fenced => Err(ErrorCode::KAFKA_STORAGE_ERROR),
-        State::Closed => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
-    }
-}
-
 /// Finds the records that a reader wants. The caller reads them from their file.
 pub(crate) fn find<S: Sys>(log: LogOrError<S>, item: &ReadItem) -> impl Future<Output = ReadResult<S::File>> {
     find_listing(log, item, PLANNED_ABORTED_MAX)
 }
 
-/// Makes a plan that was put off. While responses hold too many files, a consumer gets an ended segment only for the
-/// first partition of its response.
-pub(crate) async fn plan<S: Sys>(log: LogOrError<S>, mut item: ReadItem, is_first: bool) -> ReadResult<S::File> {
-    let mut permit = None;
-    if let Ok(log) = &log
-        && item.follower.is_none()
-        && log.is_in_ended_segment(item.wanted.offset)
-    {
-        permit = Some(log.local.files.open_files.permit_search().await);
-        item.is_held_back = !is_first && !log.local.files.open_files.has_room_for_responses();
-    }
-    let result = find(log.clone(), &item).await;
-    drop(permit);
-    if let Ok(log) = log
-        && result.has_records()
-    {
-        log.load.note_read(result.whole_bytes());
-    }
-    result
-}
-
-impl<S: Sys> PartitionLog<S> {
-    /// Reads the first `len` bytes of batches that were found in this log.
-    pub(crate) async fn read(&self, batches: &StoredBatches<S::File>, len: usize) -> io::Result<Bytes> {
-        self.local.read_batches(batches, len).await
-    }
-
-    /// The first offset that a consumer may not see.
-    pub(crate) fn visible_end(&self, committed_only: bool) -> Offset {
-        let machine = self.machine.borrow();
-        if committed_only { machine.last_stable_offset() } else { machine.high_watermark() }
-    }
-
-    pub(crate) fn is_in_ended_segment(&self, offset: Offset) -> bool {
-        offset < self.machine.borrow().active().base
-    }
-
-    /// Whether a reader's offset lies before the end that it may see.
-    pub(crate) fn is_ahead_of(&self, item: &ReadItem) -> bool {
-        let for_follower = item.follower.map(|_| self.machine.borrow().end_for_followers());
-        item.wanted.offset < for_follower.unwrap_or_else(|| self.visible_end(item.committed_only))
-    }
-}
-
-/// As [`find`], with a list of up to `aborted_max` aborted transactions.
+/// Finds records like [`find`], and lists up to `aborted_max` aborted transactions.
 pub(crate) async fn find_listing<S: Sys>(
     log: LogOrError<S>,
     item: &ReadItem,
@@ -257,7 +205,7 @@ pub(crate) async fn find_listing<S: Sys>(
             high_watermark: machine.high_watermark(),
             last_stable_offset: machine.last_stable_offset(),
             log_start: machine.log_start(),
-            diverging: machine.diverging(last_fetched_epoch, offset),
+            diverging: machine.diverging(last_fetched_epoch, offset).map(|(epoch, end)| Divergence { epoch, end }),
             ..ReadResult::failed(ErrorCode::NONE)
         };
         let located = if item.follower.is_some() { machine.locate_for_replica(offset) } else { machine.locate(offset) };
@@ -297,7 +245,8 @@ pub(crate) async fn find_listing<S: Sys>(
             {
                 Ok(Some(found)) => {
                     result.goes_on = found.goes_on;
-                    (result.range, result.aborted) = (Some(found.range), found.aborted);
+                    result.range = Some(found.range);
+                    result.aborted = found.aborted;
                 }
                 Ok(None) => {}
                 Err(error) => return unsearchable(&log, &error),
@@ -307,9 +256,25 @@ pub(crate) async fn find_listing<S: Sys>(
     result
 }
 
-fn unsearchable<S: Sys>(log: &PartitionLog<S>, error: &io::Error) -> ReadResult<S::File> {
-    tracing::error!(partition = %log.name, %error, "log could not be searched");
-    ReadResult::failed(ErrorCode::KAFKA_STORAGE_ERROR)
+/// Looks up the records of a result that is [unplanned](ReadResult::is_unplanned). While responses hold too many files,
+/// a consumer gets an ended segment only for the first partition of its response.
+pub(crate) async fn plan<S: Sys>(log: LogOrError<S>, mut item: ReadItem, is_first: bool) -> ReadResult<S::File> {
+    let mut permit = None;
+    if let Ok(log) = &log
+        && item.follower.is_none()
+        && log.is_in_ended_segment(item.wanted.offset)
+    {
+        permit = Some(log.local.files.open_files.permit_search().await);
+        item.is_held_back = !is_first && !log.local.files.open_files.has_room_for_responses();
+    }
+    let result = find(log.clone(), &item).await;
+    drop(permit);
+    if let Ok(log) = log
+        && result.has_records()
+    {
+        log.load.note_read(result.whole_bytes());
+    }
+    result
 }
 
 /// Looks up the end of a leader epoch.
@@ -329,4 +294,54 @@ pub(crate) fn epoch_end<S: Sys>(log: LogOrError<S>, item: &EpochEndItem) -> Epoc
         Some(end) => EpochEndResult { error: ErrorCode::NONE, epoch: end.epoch, end: end.end_offset },
         None => failed(ErrorCode::NONE),
     }
+}
+
+impl<S: Sys> PartitionLog<S> {
+    /// Reads the first `len` bytes of batches that were found in this log.
+    pub(crate) async fn read(&self, batches: &StoredBatches<S::File>, len: usize) -> io::Result<Bytes> {
+        self.local.read_batches(batches, len).await
+    }
+
+    /// The first offset that a consumer may not see.
+    pub(crate) fn visible_end(&self, committed_only: bool) -> Offset {
+        let machine = self.machine.borrow();
+        if committed_only { machine.last_stable_offset() } else { machine.high_watermark() }
+    }
+
+    pub(crate) fn is_in_ended_segment(&self, offset: Offset) -> bool {
+        offset < self.machine.borrow().active().base
+    }
+
+    /// Whether a reader's offset lies before the end that it may see.
+    pub(crate) fn is_ahead_of(&self, item: &ReadItem) -> bool {
+        let for_follower = item.follower.map(|_| self.machine.borrow().end_for_followers());
+        item.wanted.offset < for_follower.unwrap_or_else(|| self.visible_end(item.committed_only))
+    }
+}
+
+/// Refuses a log whose files cannot be read.
+fn open<S: Sys>(log: Rc<PartitionLog<S>>) -> LogOrError<S> {
+    match log.state() {
+        // Any other answer would make the reader believe that its offset is gone.
+        State::Serving | State::Paused if log.awaits_remote_history() => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
+        State::Serving | State::Paused => Ok(log),
+        State::Fenced => Err(ErrorCode::KAFKA_STORAGE_ERROR),
+        State::Closed => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
+    }
+}
+
+/// Refuses a client whose leader epoch is not the partition's.
+fn check_epoch<S: Sys>(log: &PartitionLog<S>, known: LeaderEpoch) -> Result<(), ErrorCode> {
+    let current = log.machine.borrow().leader_epoch();
+    match known {
+        LeaderEpoch::NONE => Ok(()),
+        older if older < current => Err(ErrorCode::FENCED_LEADER_EPOCH),
+        newer if newer > current => Err(ErrorCode::UNKNOWN_LEADER_EPOCH),
+        _ => Ok(()),
+    }
+}
+
+fn unsearchable<S: Sys>(log: &PartitionLog<S>, error: &io::Error) -> ReadResult<S::File> {
+    tracing::error!(partition = %log.name, %error, "log could not be searched");
+    ReadResult::failed(ErrorCode::KAFKA_STORAGE_ERROR)
 }

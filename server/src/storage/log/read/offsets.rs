@@ -43,20 +43,20 @@ pub enum ListTarget {
     EarliestLocal,
     /// The last offset that has a remote copy.
     LatestCopied,
-    /// The first offset that has none.
+    /// The first offset that has no remote copy.
     EarliestUncopied,
     /// The end of the compacted part. Every replica answers for its own log.
     Cleaned,
     /// The first offset of this replica, which may be a follower.
     ReplicaStart,
-    /// The first one on its disk.
+    /// The first offset on this replica's disk.
     ReplicaLocalStart,
-    /// The end of its log.
+    /// The end of this replica's log.
     ReplicaEnd,
 }
 
 impl ListTarget {
-    /// The same question for any replica, if followers can answer it.
+    /// Converts the target into one that followers answer too, if there is such a target.
     pub(crate) fn of_any_replica(self) -> Self {
         match self {
             Self::Earliest => Self::ReplicaStart,
@@ -180,7 +180,7 @@ async fn search<S: Sys>(log: &Rc<PartitionLog<S>>, item: ListItem) -> Result<Opt
         check(log, item)?;
         let end = log.visible_end(item.committed_only);
         let record = match item.target {
-            // Local segments have gone during the wait.
+            // Local retention has removed segments during the wait, so search the remote ones again.
             ListTarget::AtOrAfter(_) if is_remote_left(from) => continue,
             ListTarget::AtOrAfter(time) => reader.find_time(time, end).await,
             _ => reader.find_max_timestamp(end).await,

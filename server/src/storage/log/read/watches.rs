@@ -24,39 +24,61 @@ pub(crate) trait Watcher {
 /// The state that a log keeps in its watcher.
 #[derive(Default)]
 pub(crate) struct Watch {
-    /// Its place in the lists of the log, while it watches.
-    place: Cell<Option<(Interest, usize)>>,
+    /// Set while the watch is registered with a log.
+    place: Cell<Option<ListPosition>>,
     was_crowded: Cell<bool>,
 }
 
 impl Watch {
-    /// Whether it last fired together with very many others.
+    /// Whether more than [`WOKEN_READERS_MAX`] watches fired together the last time that this one fired.
     pub(crate) fn was_crowded(&self) -> bool {
         self.was_crowded.get()
     }
+}
+
+/// The position of a watch in the lists of its log.
+#[derive(Clone, Copy)]
+struct ListPosition {
+    interest: Interest,
+    index: usize,
 }
 
 /// The offset up to which a reader may read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Interest {
     HighWatermark,
-    /// Also the records that wait for other replicas.
+    /// The end of the log, including records that wait for other replicas.
     LogEnd,
-    /// As `HighWatermark`, for a reader that may wait for a download.
+    /// The high watermark. The watch also fires when a download from the remote store ends.
     Remote,
 }
-
-/// Whether a log is fenced, whether it is closed, its leadership, and how often its readers were interrupted.
-type Role = (bool, bool, Leadership, u64);
 
 /// The facts of a log on which the result of a read depends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogView {
     role: Role,
-    /// The log's start, its local start, the high watermark, and the last stable offset.
-    visible: [Offset; 4],
-    /// Only with [`Interest::LogEnd`].
+    visible: VisibleOffsets,
+    /// The end that followers may read to. It is set only for [`Interest::LogEnd`].
     end: Option<Offset>,
+}
+
+/// The part of a [`LogView`] besides its offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Role {
+    is_fenced: bool,
+    is_closed: bool,
+    leadership: Leadership,
+    /// The number of calls of [`PartitionLog::interrupt_readers`].
+    interruptions: u64,
+}
+
+/// The offsets that all readers see.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct VisibleOffsets {
+    log_start: Offset,
+    local_start: Offset,
+    high_watermark: Offset,
+    last_stable_offset: Offset,
 }
 
 /// The watches on one partition. Each fires once.
@@ -78,7 +100,7 @@ impl Watches {
             watch.was_crowded.set(fired.len() > sys.step_size(WOKEN_READERS_MAX));
         }
         fired.drain(..).for_each(Watcher::log_changed);
-        // Some may watch again already.
+        // Reuse the allocation, unless a watcher has already registered again.
         if list.borrow().is_empty() {
             list.replace(fired);
         }
@@ -94,8 +116,12 @@ impl Drop for Watches {
 
 impl<S: Sys> PartitionLog<S> {
     fn role(&self) -> Role {
-        let (leadership, state) = (self.machine.borrow().leadership(), self.state());
-        (state == State::Fenced, state == State::Closed, leadership, self.watches.interruptions.get())
+        Role {
+            is_fenced: self.state() == State::Fenced,
+            is_closed: self.state() == State::Closed,
+            leadership: self.machine.borrow().leadership(),
+            interruptions: self.watches.interruptions.get(),
+        }
     }
 
     /// Whether the log differs from `view` at most in its offsets.
@@ -107,12 +133,12 @@ impl<S: Sys> PartitionLog<S> {
         let machine = self.machine.borrow();
         LogView {
             role: self.role(),
-            visible: [
-                machine.log_start(),
-                machine.local_start(),
-                machine.high_watermark(),
-                machine.last_stable_offset(),
-            ],
+            visible: VisibleOffsets {
+                log_start: machine.log_start(),
+                local_start: machine.local_start(),
+                high_watermark: machine.high_watermark(),
+                last_stable_offset: machine.last_stable_offset(),
+            },
             end: (interest == Interest::LogEnd).then(|| machine.end_for_followers()),
         }
     }
@@ -121,7 +147,7 @@ impl<S: Sys> PartitionLog<S> {
     pub(crate) fn watch(&self, watcher: Rc<dyn Watcher>, interest: Interest) -> LogView {
         self.unwatch(watcher.watch());
         let mut list = self.watches.watchers[interest as usize].borrow_mut();
-        watcher.watch().place.set(Some((interest, list.len())));
+        watcher.watch().place.set(Some(ListPosition { interest, index: list.len() }));
         list.push(watcher);
         let known = self.watches.known.get().unwrap_or_else(|| self.view(Interest::LogEnd));
         self.watches.known.set(Some(known));
@@ -129,11 +155,11 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     pub(crate) fn unwatch(&self, watch: &Watch) {
-        let Some((interest, index)) = watch.place.take() else { return };
+        let Some(ListPosition { interest, index }) = watch.place.take() else { return };
         let mut list = self.watches.watchers[interest as usize].borrow_mut();
         assert!(std::ptr::eq(list.swap_remove(index).watch(), watch), "a watch is on one log at a time");
         if let Some(moved) = list.get(index) {
-            moved.watch().place.set(Some((interest, index)));
+            moved.watch().place.set(Some(ListPosition { interest, index }));
         }
     }
 
@@ -144,7 +170,7 @@ impl<S: Sys> PartitionLog<S> {
         if view == known {
             return;
         }
-        let is_seen_by_all = (view.role, view.visible) != (known.role, known.visible);
+        let is_seen_by_all = view.role != known.role || view.visible != known.visible;
         let has = |interest: Interest| !self.watches.watchers[interest as usize].borrow().is_empty();
         let some_stay = !is_seen_by_all && (has(Interest::HighWatermark) || has(Interest::Remote));
         self.watches.known.set(some_stay.then_some(view));

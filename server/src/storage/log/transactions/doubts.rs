@@ -40,8 +40,8 @@ impl LostMarkers {
 }
 
 impl<S: Sys> PartitionLog<S> {
-    /// Must precede the first record of a leadership. The caller ends the doubt by restoring the markers. Only a log
-    /// that `may_be_short` can lack the marker of local records.
+    /// Holds back the producers whose markers may be lost, and returns them. Call it before a new leader takes its
+    /// first record, and then restore the markers. Only a log that `may_be_short` can lack the marker of local records.
     pub(crate) fn begin_doubting(&self, may_be_short: bool) -> Option<Doubted> {
         let state = &self.takeover.lost_markers;
         if !self.is_tiered() || self.check_leads().is_err() || state.are_examined.replace(true) {
@@ -58,7 +58,7 @@ impl<S: Sys> PartitionLog<S> {
         Some(doubted)
     }
 
-    /// False once that doubt or its leadership has ended.
+    /// Whether these producers are still held back. That ends when their markers are restored or the leader changes.
     pub(crate) fn doubts(&self, doubted: &Doubted) -> bool {
         self.takeover.lost_markers.doubted.borrow().as_ref().is_some_and(|own| Rc::ptr_eq(own, doubted))
     }
@@ -68,14 +68,14 @@ impl<S: Sys> PartitionLog<S> {
         AppendError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, message)
     }
 
-    /// Serves those producers again, unless a later doubt has replaced this one.
+    /// Serves the producers again, unless a later leadership has held back others.
     pub(in crate::storage) fn end_doubting(&self, doubted: &Doubted) {
         if self.doubts(doubted) {
             self.takeover.lost_markers.doubted.take();
         }
     }
 
-    /// Appends the marker of a producer in doubt. Only this batch passes.
+    /// Appends the marker of a producer in doubt. Its other batches are still held back.
     pub(in crate::storage) async fn append_lost_marker(self: &Rc<Self>, marker: Incoming) -> Result<(), AppendError> {
         let results = AppendResults::with_capacity(1);
         let held = self.takeover.lost_markers.doubted.take();

@@ -92,7 +92,8 @@ impl MarkersInProgress {
 
     /// Forgets a marker, unless a newer one has replaced it.
     pub(crate) fn remove(&self, marker: &Rc<MarkerInProgress>) {
-        let (mut all, producer) = (self.by_producer.borrow_mut(), marker.item.producer);
+        let mut all = self.by_producer.borrow_mut();
+        let producer = marker.item.producer;
         if all.get(&producer).is_some_and(|known| Rc::ptr_eq(known, marker)) {
             all.remove(&producer);
         }

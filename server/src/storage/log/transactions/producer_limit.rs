@@ -30,7 +30,7 @@ use crate::sys::Sys;
 /// The producers of all logs of a broker.
 #[derive(Debug, Default)]
 pub(crate) struct ProducerTotal {
-    /// The limit without a setting.
+    /// The limit that applies if none is configured.
     default_max: usize,
     producers: AtomicUsize,
     logs: AtomicUsize,
@@ -61,7 +61,7 @@ impl ProducerTotal {
     }
 }
 
-/// The part of one log in that total.
+/// The share of one log in the [`ProducerTotal`].
 pub(in crate::storage) struct CountedProducers {
     total: Arc<ProducerTotal>,
     producers: Cell<usize>,
@@ -75,7 +75,8 @@ impl CountedProducers {
         counted
     }
 
-    /// Must follow each change of the producers. The batch of a known producer writes nothing that shards share.
+    /// Updates the total. Call it after each change of the producers. It writes to the shared counter only if their
+    /// number has changed.
     pub(in crate::storage) fn update(&self, machine: &Partition) {
         let now = machine.producers().len();
         let before = self.producers.replace(now);

@@ -55,7 +55,7 @@ pub(in crate::storage) struct PendingVerifications {
     waiting: RefCell<BTreeMap<Guarded, VecDeque<QueuedBatch>>>,
     /// Counted here because the partition's state is rebuilt when its log is reopened.
     last_guard: Cell<u64>,
-    /// The guards up to this one went with an earlier state of the partition.
+    /// The guards up to this one were lost when the partition's state was rebuilt.
     last_lost_guard: Cell<u64>,
     verify_with_coordinator: VerifyWithCoordinator,
 }
