@@ -89,7 +89,7 @@ impl LogDirectory {
         self.shared.floor.is_reached()
     }
 
-    /// Whether replica copies for a rebalance or a decommission pause here, to leave the free space to producers.
+    /// Whether copies for a rebalance, a decommission or a log move pause here, to leave the free space to producers.
     pub(crate) fn pauses_copies(&self) -> bool {
         self.is_full() || self.shared.floor.is_within(MOVE_MARGIN_BYTES)
     }
