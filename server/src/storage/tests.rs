@@ -1,15 +1,20 @@
 //! Tests of the locks and of the order of offsets. The simulation tests everything else.
 
 use std::cell::Cell;
+use std::future::ready;
 use std::path::Path;
+use std::pin::pin;
 
 use corelane_core::base::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 use corelane_core::log::index::IndexBuilder;
 use corelane_core::log::retention::RetentionRules;
 use corelane_core::partition::{Leadership, LogSettings, Partition, Recovered, Segment};
+use corelane_core::record::{BatchBuilder, BatchOptions};
 
+use super::log::Backlog;
 use super::state::Machine;
 use super::*;
+use crate::sys::OpenMode;
 use crate::sys::linux::ShardOptions;
 use crate::sys::runtime::RuntimeSys;
 use crate::sys::tokio::run_shards;
@@ -74,6 +79,29 @@ fn a_truncation_and_a_failed_write_do_not_wait_for_each_other() {
         let ended = first_of(all_of((0..3).map(&act).collect()), sys.sleep_until(sys.now().plus_ms(HANG_MS))).await;
         assert!(matches!(ended, Either::First(_)), "they hang");
         assert_eq!((log.state(), log.machine().log_start()), (State::Serving, Offset(7)));
+    });
+    ran.unwrap();
+}
+
+/// A failed write starts a sync and then opens the log again, so the two overlap.
+#[test]
+fn a_sync_in_flight_does_not_count_records_that_the_disk_has_lost() {
+    let ran = run_shards(&[0], ShardOptions::default(), move |sys: RuntimeSys<()>| async move {
+        let root = tempfile::tempdir().unwrap();
+        let log = empty_log(&sys, root.path()).await;
+        let mut batch = BatchBuilder::new(BatchOptions { leader_epoch: LeaderEpoch(1), ..BatchOptions::default() });
+        batch.append(Timestamp(1), None, Some(&[7; 10]), &[]);
+        log.append_replicated([batch.build().unwrap()]).await.unwrap();
+
+        let exclusive = log.exclusive(Backlog::Written).await;
+        let writer = exclusive.pause_syncs().await;
+        let mut sync = pin!(writer.write_out());
+        assert!(matches!(first_of(sync.as_mut(), ready(())).await, Either::Second(())), "the sync is in flight");
+        let segment = sys.open(root.path().join("orders-0/00000000000000000000.log"), OpenMode::Write).await.unwrap();
+        sys.truncate(&segment, 0).await.unwrap();
+        exclusive.reopen().await.unwrap();
+        sync.await.unwrap();
+        assert_eq!([log.machine().log_end(), log.machine().durable()], [Offset(0); 2]);
     });
     ran.unwrap();
 }

@@ -86,6 +86,9 @@ impl<S: Sys> Writer<S> {
         Machine::check(&reloaded)?;
         reloaded.go_on_from(&self.machine.borrow());
         Machine::check(&reloaded)?;
+        if reloaded.written() != self.machine.borrow().written() {
+            self.sync_task.note_end_moved();
+        }
         self.machine.change(|machine| *machine = reloaded);
         self.files.reset(active, active_log);
         self.producer_snapshots.reset(snapshots);

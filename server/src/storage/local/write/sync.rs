@@ -19,6 +19,8 @@ use crate::task_sync::Signal;
 #[derive(Default)]
 pub(in crate::storage) struct SyncTask {
     is_running: Cell<bool>,
+    /// The sync in flight was begun for a log that ended elsewhere, so it moves no offset.
+    is_outdated: Cell<bool>,
     /// Raised after each sync, and when the task has ended.
     synced: Signal,
 }
@@ -38,6 +40,11 @@ impl SyncTask {
     pub(in crate::storage::local) fn release(&self) {
         self.is_running.set(false);
         self.synced.raise();
+    }
+
+    /// Notes that a recovery has moved the log's end.
+    pub(in crate::storage::local) fn note_end_moved(&self) {
+        self.is_outdated.set(true);
     }
 
     /// Waits until no sync is in flight.
@@ -136,6 +143,7 @@ impl<S: Sys> LocalLog<S> {
     /// [`SoleWriter`](crate::storage::local::SoleWriter) call this.
     pub(super) async fn sync_to(self: &Rc<Self>, target: SyncTarget) -> io::Result<()> {
         let begun = self.sys.now();
+        self.sync_task.is_outdated.set(false);
         let first = self.machine.borrow().durable_segment();
         for log in self.unsynced.begin_sync(first, target.segment(), &self.files) {
             self.sys.sync_data(&log).await?;
@@ -149,7 +157,7 @@ impl<S: Sys> LocalLog<S> {
         }
         self.stages.add(Stage::Sync, begun, self.sys.now());
         self.unsynced.end_sync();
-        let has_moved = self.machine.change(|machine| machine.synced(target));
+        let has_moved = !self.sync_task.is_outdated.get() && self.machine.change(|machine| machine.synced(target));
         self.close_durable_logs();
         self.report_persisted(has_moved);
         Ok(())
