@@ -92,11 +92,12 @@ impl<S: Sys> PartitionLog<S> {
     /// Lowers the checkpoints of a log that is not served yet. If that fails, the log takes no records until it
     /// succeeds.
     pub(crate) async fn lower_checkpoints_or_pause(self: &Rc<Self>) {
-        let mut appender = self.appender(self.local.next_writer().await);
+        let appender = self.appender(self.local.next_writer().await);
         if let Err(error) = appender.lower_checkpoints().await {
-            appender = appender.write_failed("checkpoint write", &error).await;
+            appender.write_failed("checkpoint write", &error).await.drain().await;
+        } else if let Some(appender) = appender.release() {
+            appender.drain().await;
         }
-        appender.drain().await;
     }
 
     /// Tries again to open the log, if it is time.
