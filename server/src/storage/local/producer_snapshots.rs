@@ -12,7 +12,7 @@ use corelane_core::log::producers::{RECENT_BATCHES_FILE, SnapshotBuilder};
 use corelane_core::partition::Segment;
 
 use super::LocalLog;
-use super::locks::Writer;
+use super::locks::{Maintenance, Writer};
 use crate::storage::disk::{path_of, remove_all};
 use crate::sys::{OpenMode, Sys};
 
@@ -97,18 +97,20 @@ impl<S: Sys> LocalLog<S> {
         self.sys.write_at(&file, FilePosition(0), vec![contents]).await
     }
 
-    /// Removes the snapshots of segments that are deleted or compacted. Such a snapshot may know an open transaction
-    /// whose marker is gone.
-    pub(in crate::storage) async fn remove_snapshots_below(&self, end: Offset) -> io::Result<()> {
-        self.remove_snapshots(&|| self.producer_snapshots.take_below(end)).await
-    }
-
     async fn remove_snapshots(&self, next: &dyn Fn() -> Option<Offset>) -> io::Result<()> {
         while let Some(offset) = next() {
             let path = path_of(self.files.directory(), offset, SegmentFileKind::ProducerSnapshot);
             remove_all(&self.sys, [path]).await.inspect_err(|_| self.producer_snapshots.add(offset))?;
         }
         Ok(())
+    }
+}
+
+impl<S: Sys> Maintenance<S> {
+    /// Removes the snapshots of segments that are deleted or compacted. Such a snapshot may know an open transaction
+    /// whose marker is gone.
+    pub(in crate::storage) async fn remove_snapshots_below(&self, end: Offset) -> io::Result<()> {
+        self.remove_snapshots(&|| self.producer_snapshots.take_below(end)).await
     }
 }
 

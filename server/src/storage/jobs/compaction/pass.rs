@@ -60,7 +60,7 @@ impl<S: Sys> Pass<'_, S> {
         let revoked = self.local.revoke_entries().await;
         self.check_interrupted()?;
         revoked.map_err(PassError::Failed)?;
-        self.local.remove_snapshots_below(cleanable.end).await?;
+        self.maintenance.remove_snapshots_below(cleanable.end).await?;
         let begun = self.sys.now();
         let mut throttle =
             Throttle { begun, bytes: 0.0, bytes_per_second: limits.bytes_per_second, permits: limits.permits };
