@@ -148,11 +148,11 @@ impl<S: Sys> Active<S> {
         self.awaits_download.get().is_some_and(|changes| changes == self.remote_changes())
     }
 
-    /// Lists batches. If they must be downloaded, the partition has no records until the log reports a change.
     fn remote_changes(&self) -> u64 {
         self.log.remote.as_ref().map_or(0, |remote| remote.changes())
     }
 
+    /// Lists batches. If they must be downloaded, the partition has no records until the log reports a change.
     pub(super) async fn list_batches(&self, query: &BatchQuery) -> io::Result<BatchList<S::File>> {
         let list = self.log.list_batches(query).await?;
         if list.is_pending {
