@@ -224,9 +224,8 @@ impl<S: Sys> SoleWriter<'_, S> {
     /// Syncs the entries and removes the tokens (rule 2) before a truncation, a move or a clean stop.
     pub(in crate::storage) async fn revoke_entries_at_once(&self) -> io::Result<()> {
         let tokens = self.journaling.token_files.borrow().clone();
-        let target = self.machine.borrow().sync_target();
-        if let Some(target) = target.filter(|_| !tokens.is_empty()) {
-            self.sync_to(target).await.inspect_err(|error| self.report_failed_sync(error))?;
+        if !tokens.is_empty() {
+            self.sync_written().await.inspect_err(|error| self.report_failed_sync(error))?;
         }
         self.journaling.release();
         self.remove_tokens(&tokens).await

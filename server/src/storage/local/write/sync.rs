@@ -10,7 +10,7 @@ use corelane_core::partition::SyncTarget;
 
 use crate::counters::latency::Stage;
 use crate::error_hints::{WithRemedy, lacks_descriptors};
-use crate::storage::local::LocalLog;
+use crate::storage::local::{LocalLog, SoleWriter};
 use crate::storage::state::State;
 use crate::sys::{Class, Sys};
 use crate::task_sync::Signal;
@@ -139,9 +139,8 @@ impl<S: Sys> LocalLog<S> {
         if self.state.get() == State::Fenced { None } else { self.machine.borrow().sync_target() }
     }
 
-    /// Makes everything up to `target` durable. Only the sync task and a
-    /// [`SoleWriter`](crate::storage::local::SoleWriter) call this.
-    pub(super) async fn sync_to(self: &Rc<Self>, target: SyncTarget) -> io::Result<()> {
+    /// Makes everything up to `target` durable. Only one sync may be in flight.
+    async fn sync_to(self: &Rc<Self>, target: SyncTarget) -> io::Result<()> {
         let begun = self.sys.now();
         self.sync_task.is_outdated.set(false);
         let first = self.machine.borrow().durable_segment();
@@ -206,5 +205,13 @@ impl<S: Sys> LocalLog<S> {
     /// Waits until no sync is in flight.
     pub(in crate::storage) async fn syncs_ended(&self) {
         self.sync_task.ended().await;
+    }
+}
+
+impl<S: Sys> SoleWriter<'_, S> {
+    /// Makes everything durable that was written, in place of the sync task.
+    pub(super) async fn sync_written(&self) -> io::Result<()> {
+        let Some(target) = self.machine.borrow().sync_target() else { return Ok(()) };
+        self.sync_to(target).await
     }
 }

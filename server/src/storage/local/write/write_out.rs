@@ -20,8 +20,7 @@ impl<S: Sys> SoleWriter<'_, S> {
     pub(in crate::storage) async fn write_out(&self) -> io::Result<()> {
         let synced = async {
             self.leave_direct_io(true).await?;
-            let Some(target) = self.machine.borrow().sync_target() else { return Ok(()) };
-            self.sync_to(target).await
+            self.sync_written().await
         };
         synced.await.inspect_err(|error| self.report_failed_sync(error))?;
         self.revoke_entries_at_once().await
@@ -44,10 +43,7 @@ impl<S: Sys> SoleWriter<'_, S> {
         self.sys.truncate(&log, bytes).await?;
         let kinds = [SegmentFileKind::Log, SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex];
         self.note_changed(kinds.map(|kind| (base, kind)));
-        let target = self.machine.borrow().sync_target();
-        if let Some(target) = target {
-            self.sync_to(target).await?;
-        }
+        self.sync_written().await?;
         while self.unsynced.limit().is_some() {
             self.sync_files().await?;
         }
