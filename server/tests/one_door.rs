@@ -42,7 +42,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("server/src/sys/runtime.rs", "glommio::", "forwards to the chosen runtime"),
     ("server/src/sys/runtime.rs", "tokio::", "forwards to the chosen runtime"),
     ("server/src/sys/runtime.rs", "std::fs", "implements the file operations for both runtimes"),
-    ("server/src/storage/local/leader_epoch_file.rs", "tokio::", "in its tests"),
+    ("server/src/storage/tests.rs", "tokio::", "it has only tests"),
     ("core/src/test_assertions.rs", "std::env", "it only turns assertions on"),
     ("core/src/test_support.rs", "std::env", "only tests call it"),
     ("core/ring/src/lib.rs", "std::thread", "in its tests"),

@@ -3,7 +3,7 @@
 use corelane_tidy::{GENERATED, files};
 
 /// The assignments by tuple that remain. Lower it when you remove some, and never raise it.
-const TUPLE_ASSIGNMENTS_MAX: usize = 1251;
+const TUPLE_ASSIGNMENTS_MAX: usize = 1217;
 
 /// Whether the text begins with a tuple expression that ends its statement.
 fn is_tuple_statement(text: &str) -> bool {
