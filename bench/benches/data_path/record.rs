@@ -4,7 +4,7 @@ use std::hint::black_box;
 
 use bytes::Bytes;
 use corelane_core::base::{LeaderEpoch, Offset};
-use corelane_core::record::{AppendRules, Batch, Codec, ProducedRecords, ValidBatch, validate_produce};
+use corelane_core::record::{self, AppendRules, Batch, Codec, ProducedRecords, ValidBatch, validate_produce};
 use criterion::{BenchmarkId, Criterion, Throughput};
 
 use crate::samples::{NOW, batch, compressed_by};
@@ -78,10 +78,10 @@ fn checksum(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("CRC-32C");
     for length in CHECKSUM_BYTES {
         let bytes: Vec<u8> = (0..length).map(|at| (at * 7 + at / 251) as u8).collect();
-        assert_eq!(crc32c::crc32c(&bytes), checksum_bit_by_bit(&bytes));
+        assert_eq!(record::checksum(&bytes), checksum_bit_by_bit(&bytes));
         group.throughput(Throughput::Bytes(length as u64));
         group.bench_function(BenchmarkId::new("bytes", length), |bencher| {
-            bencher.iter(|| crc32c::crc32c(black_box(&bytes)));
+            bencher.iter(|| record::checksum(black_box(&bytes)));
         });
     }
     group.finish();

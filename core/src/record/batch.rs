@@ -15,6 +15,7 @@ use crate::record::codec::{self, Codec, CodecError};
 use crate::record::header::{BatchHeader, CHECKSUM_START, HEADER_BYTES, LENGTH_MIN, LENGTH_PREFIX_BYTES, MAGIC};
 use crate::record::legacy::stored;
 use crate::record::records::Records;
+use crate::record::{checksum, continued_checksum};
 
 /// Bytes up to and including the magic, at the same place in every message format.
 const MAGIC_END: usize = 17;
@@ -165,7 +166,7 @@ impl Batch {
         if self.header.is_legacy() {
             return stored::is_crc_valid(&self.bytes);
         }
-        self.bytes.get(CHECKSUM_START..).is_some_and(|covered| crc32c::crc32c(covered) == self.header.crc())
+        self.bytes.get(CHECKSUM_START..).is_some_and(|covered| checksum(covered) == self.header.crc())
     }
 
     /// Checks a stored batch before its records get a new checksum or supersede others. Either would hide damage.
@@ -200,7 +201,7 @@ impl Batch {
         let payload = self.payload();
         let mut header = self.header;
         header.set_producer(id, epoch, base_sequence);
-        header.set_crc(crc32c::crc32c_append(header.covered_crc(), &payload));
+        header.set_crc(continued_checksum(header.covered_crc(), &payload));
         Self::assemble(header, &payload)
     }
 

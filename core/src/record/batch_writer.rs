@@ -5,6 +5,7 @@ use std::io::{self, BufWriter, Write};
 use crate::limits::COMPRESSED_PIECE_BYTES;
 use crate::record::batch::Batch;
 use crate::record::codec::{CodecError, Compression, Compressor};
+use crate::record::continued_checksum;
 use crate::record::header::{BatchHeader, HEADER_BYTES};
 
 /// Compresses records in pieces, after space reserved for the header.
@@ -31,7 +32,7 @@ impl BatchWriter {
         if !header.set_payload_bytes(payload.len()) {
             return Err(CodecError::TooLarge { limit_bytes: usize::try_from(i32::MAX).unwrap_or(usize::MAX) });
         }
-        header.set_crc(crc32c::crc32c_append(header.covered_crc(), payload));
+        header.set_crc(continued_checksum(header.covered_crc(), payload));
         Ok(Batch::complete(header, bytes))
     }
 }

@@ -3,6 +3,7 @@
 use crate::base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use crate::record::batch::Batch;
 use crate::record::codec::{self, Codec, CodecError, Compression};
+use crate::record::continued_checksum;
 use crate::record::header::{Attributes, BatchHeader, HEADER_BYTES, TimestampType};
 use crate::record::records::{Header, put_varint, put_varlong, varint_bytes, varlong_bytes};
 
@@ -150,7 +151,7 @@ impl BatchBuilder {
         if !header.set_payload_bytes(payload.len()) {
             return Err(CodecError::TooLarge { limit_bytes: usize::try_from(i32::MAX).unwrap_or(usize::MAX) });
         }
-        header.set_crc(crc32c::crc32c_append(header.covered_crc(), payload));
+        header.set_crc(continued_checksum(header.covered_crc(), payload));
         Ok(match compressed {
             Some(payload) => Batch::assemble(header, &payload),
             None => Batch::complete(header, self.bytes),

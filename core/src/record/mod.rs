@@ -10,6 +10,7 @@
 pub mod batch;
 mod batch_writer;
 pub mod builder;
+mod checksum;
 pub mod codec;
 pub mod control;
 pub mod fuzz;
@@ -25,6 +26,7 @@ pub mod validate;
 pub use batch::{Batch, BatchError, Batches, WrongChecksum};
 pub(crate) use batch_writer::BatchWriter;
 pub use builder::{BatchBuilder, BatchOptions};
+pub use checksum::{checksum, continued_checksum};
 pub use codec::{Codec, CodecError, Compression};
 pub use control::{ControlType, EndMarker};
 pub use header::{Attributes, BatchHeader, TimestampType};

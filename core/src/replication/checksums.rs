@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::record::{Batch, Batches};
+use crate::record::{Batch, Batches, continued_checksum};
 
 /// The bytes of one step.
 const STEP_BYTES: usize = 128 * 1024;
@@ -35,7 +35,7 @@ impl Checksums {
             };
             let rest = batch.payload_slice().get(start..).unwrap_or_default();
             let part = rest.get(..left).unwrap_or(rest);
-            let crc = crc32c::crc32c_append(crc, part);
+            let crc = continued_checksum(crc, part);
             if rest.len() > left {
                 self.begun = Some((batch, start + left, crc));
                 return None;

@@ -4,6 +4,7 @@ use corelane_core::base::Timestamp;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::record::{
     AppendError, AppendRules, Batch, Codec, Compression, CompressionRule, ProducedRecords, ValidBatch, codec,
+    continued_checksum,
 };
 
 /// Size up to which a batch stays uncompressed, if it fits.
@@ -38,7 +39,7 @@ pub fn compress(records: &ProducedRecords, rules: &AppendRules, _: Timestamp) ->
         && header.set_payload_bytes(payload.len())
     {
         header.set_attributes(header.attributes().with_codec(compression.codec));
-        header.set_crc(crc32c::crc32c_append(header.covered_crc(), &payload));
+        header.set_crc(continued_checksum(header.covered_crc(), &payload));
         batch = Batch::assemble(header, &payload);
     }
     if batch.bytes().len() as u64 > rules.max_message_bytes {

@@ -16,6 +16,7 @@ pub use self::ring::{Checkpoint, Frame, Ring};
 use super::names::{FileStage, SegmentFile, SegmentFileKind};
 use crate::base::{FilePosition, Offset, ShardId};
 use crate::limits::BLOCK_BYTES;
+use crate::record;
 
 /// Where the copies of the header are.
 pub const HEADER_POSITIONS: [FilePosition; 2] = [FilePosition(0), FilePosition(BLOCK_BYTES as u64)];
@@ -124,5 +125,5 @@ struct EntryHeader {
 
 /// The checksum of a header block or a frame. Both begin with the field for it.
 fn checksum(bytes: &[u8]) -> U32 {
-    crc32c::crc32c(bytes.get(size_of::<U32>()..).unwrap_or_default()).into()
+    record::checksum(bytes.get(size_of::<U32>()..).unwrap_or_default()).into()
 }

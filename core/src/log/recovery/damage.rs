@@ -13,6 +13,7 @@ use super::{IndexFiles, PreviousRun};
 use crate::base::{FilePosition, Offset};
 use crate::limits::{DAMAGE_EXAMINED_BYTES_MAX, SECTOR_BYTES};
 use crate::record::BatchHeader;
+use crate::record::continued_checksum;
 use crate::record::header::HEADER_BYTES;
 
 /// Gaps in the offsets from this size on are larger than all records of a segment, so they are not lost records.
@@ -88,7 +89,7 @@ impl Damage {
         BatchHeader::parse(examined).is_some_and(|header| {
             let payload = header.stored_bytes().and_then(|bytes| examined.get(HEADER_BYTES..bytes));
             header.base_offset() == self.next_offset
-                && payload.is_some_and(|payload| crc32c::crc32c_append(header.covered_crc(), payload) == header.crc())
+                && payload.is_some_and(|payload| continued_checksum(header.covered_crc(), payload) == header.crc())
         })
     }
 
@@ -268,7 +269,7 @@ fn has_wrong_length(bytes: &[u8]) -> bool {
     let successors = payload.windows(next_offset.len()).enumerate().filter(|(_, found)| *found == next_offset);
     let (mut crc, mut covered) = (header.covered_crc(), 0);
     successors.map(|(at, _)| at).chain([payload.len()]).any(|end| {
-        crc = crc32c::crc32c_append(crc, payload.get(covered..end).unwrap_or_default());
+        crc = continued_checksum(crc, payload.get(covered..end).unwrap_or_default());
         covered = end;
         crc == header.crc()
     })

@@ -7,7 +7,7 @@ use crate::base::{FilePosition, Offset};
 use crate::limits::SECTOR_BYTES;
 use crate::log::index::{IndexBuilder, IndexOptions, OffsetEntry, OffsetIndex, TimeIndex};
 use crate::record::header::{HEADER_BYTES, MAGIC_AT};
-use crate::record::{BatchHeader, EndMarker};
+use crate::record::{BatchHeader, EndMarker, continued_checksum};
 
 /// How a scan ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +84,7 @@ enum Checksum {
 impl Checksum {
     fn add(&mut self, bytes: &[u8]) {
         match self {
-            Self::Batch(crc) => *crc = crc32c::crc32c_append(*crc, bytes),
+            Self::Batch(crc) => *crc = continued_checksum(*crc, bytes),
             Self::Message(crc) => crc.update(bytes),
         }
     }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use crate::base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use crate::record::batch::Batch;
 use crate::record::codec::Codec;
+use crate::record::continued_checksum;
 use crate::record::header::{BatchHeader, TimestampType};
 
 /// A batch that may be appended: all but its offset, leader epoch and append time is settled.
@@ -69,7 +70,7 @@ impl ValidBatch {
         if header.max_timestamp() != max_timestamp || header.attributes() != attributes {
             header.set_attributes(attributes);
             header.set_timestamps(header.base_timestamp(), max_timestamp);
-            header.set_crc(crc32c::crc32c_append(header.covered_crc(), &batch.payload()));
+            header.set_crc(continued_checksum(header.covered_crc(), &batch.payload()));
         }
         Self { batch, header }
     }
@@ -90,7 +91,7 @@ impl ValidBatch {
             header.set_timestamps(header.base_timestamp(), at);
             // The checksum's known part cannot be reused: combining two CRCs costs more than this pass does for any
             // batch below about a megabyte.
-            header.set_crc(crc32c::crc32c_append(header.covered_crc(), &self.batch.payload()));
+            header.set_crc(continued_checksum(header.covered_crc(), &self.batch.payload()));
         }
         StampedBatch { header: Some(header), bytes: self.batch.bytes().clone() }
     }

@@ -24,11 +24,15 @@ const CORE_MAY_USE: &[&str] = &[
     "corelane-ring",
     "cpubits",
     "cpufeatures",
+    // It also has functions that read a file, which core does not call.
+    "crc-fast",
     "crc32c",
     "crc32fast",
     "crypto-common",
     "des",
+    "digest",
     "flate2",
+    "generic-array",
     // For ring, whose source of random numbers core does not use.
     "getrandom",
     "hex",
@@ -57,6 +61,7 @@ const CORE_MAY_USE: &[&str] = &[
     "simd-adler32",
     "siphasher",
     "snap",
+    "spin",
     "thiserror",
     "twox-hash",
     "typenum",

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use corelane_core::base::{Monotonic, Offset};
 use corelane_core::limits::SHARE_WHOLE_BATCH_BYTES_MIN;
 use corelane_core::record::header::HEADER_BYTES;
-use corelane_core::record::{BatchHeader, Codec};
+use corelane_core::record::{BatchHeader, Codec, continued_checksum};
 
 use super::acquire::Selection;
 use super::delivery::Kind;
@@ -35,7 +35,7 @@ fn put_batch(into: &mut Vec<u8>, records: &[Chosen<'_>]) {
     header.set_attributes(header.attributes().with_codec(Codec::None));
     header.set_retained_count(i32::try_from(records.len()).expect("a window has fewer records"));
     assert!(header.set_payload_bytes(payload.len()), "a response is smaller");
-    header.set_crc(crc32c::crc32c_append(header.covered_crc(), payload));
+    header.set_crc(continued_checksum(header.covered_crc(), payload));
     target.copy_from_slice(header.bytes());
 }
 

@@ -5,7 +5,7 @@ use corelane_core::base::{ProducerEpoch, ProducerId, Sequence};
 use corelane_core::record::builder::{RecordDeltas, put_record};
 use corelane_core::record::codec::compress;
 use corelane_core::record::legacy::Message;
-use corelane_core::record::{Attributes, Batch, BatchHeader, Batches, Codec, Compression, Header};
+use corelane_core::record::{Attributes, Batch, BatchHeader, Batches, Codec, Compression, Header, continued_checksum};
 
 use super::*;
 
@@ -123,7 +123,7 @@ impl Log {
         header.set_record_count(all.len() as i32);
         header.set_retained_count(offsets.len() as i32);
         assert!(header.set_payload_bytes(payload.len()));
-        header.set_crc(crc32c::crc32c_append(header.covered_crc(), &payload));
+        header.set_crc(continued_checksum(header.covered_crc(), &payload));
         Batch::assemble(header, &payload).bytes().clone()
     }
 
