@@ -27,6 +27,12 @@ pub const READ_AHEAD_REQUEST_BYTES_MIN: usize = 4 * 1024;
 /// Unanswered requests from which a connection does not read ahead. This bounds the buffers that they keep.
 pub const READ_AHEAD_REQUESTS_MAX: usize = 8;
 
+/// Buffers of large requests that a shard keeps for the next ones, with enough memory.
+pub const SPARE_BUFFER_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// Such a buffer is freed if no request takes it for this long.
+pub const SPARE_BUFFER_MS: u64 = 1_000;
+
 /// Connections of one shard, by default.
 pub const CONNECTIONS_MAX: usize = 16 * 1024;
 

@@ -20,6 +20,12 @@ impl MachineLimits {
         self.memory_bytes.map_or(usual_bytes, |limit| usual_bytes.min(limit / 8))
     }
 
+    /// The size of a pool of reused buffers that each shard has. Together they get at most a 32nd of the memory.
+    #[must_use]
+    pub fn shard_pool_bytes(self, usual_bytes: usize, shards: u16) -> usize {
+        self.memory_bytes.map_or(usual_bytes, |limit| usual_bytes.min(limit / 32 / usize::from(shards.max(1))))
+    }
+
     /// The producers that all partitions of a broker remember by default.
     #[must_use]
     pub fn producers(self) -> usize {

@@ -5,6 +5,8 @@
 //! received straight into its own buffer. All its memory is reserved at once, so a request that is admitted can finish.
 //! Any client can announce a huge request, so that gets memory only after its first bytes have arrived.
 
+use std::rc::Rc;
+
 use bytes::BytesMut;
 use corelane_core::base::Monotonic;
 use corelane_core::limits::{
@@ -13,6 +15,7 @@ use corelane_core::limits::{
 };
 use corelane_core::protocol::ApiKey;
 
+use super::spare_buffers::SpareBuffers;
 use crate::connection::responses::ResponseQueue;
 use crate::request::memory_budget::requests::{RequestBudget, RequestMemory};
 use crate::shard::{Shard, ShardSys};
@@ -30,6 +33,9 @@ pub(super) struct LargeRequest {
     found_at: Option<Monotonic>,
     /// When it got memory.
     held_since: Option<Monotonic>,
+    spare_buffers: Rc<SpareBuffers>,
+    /// The capacity of its buffer, if that came from `spare_buffers`.
+    capacity: Option<usize>,
 }
 
 /// The next step for an incomplete request.
@@ -42,14 +48,27 @@ pub(super) enum Step {
 }
 
 impl LargeRequest {
+    pub(super) fn new(spare_buffers: &Rc<SpareBuffers>) -> Self {
+        Self { memory: None, found_at: None, held_since: None, spare_buffers: Rc::clone(spare_buffers), capacity: None }
+    }
+
     pub(super) fn holds_memory(&self) -> bool {
         self.memory.is_some()
     }
 
     /// Resets the state for the next request. Returns the memory of the complete one, which its handler holds from now
-    /// on.
-    pub(super) fn complete(&mut self) -> Vec<RequestMemory> {
-        Vec::from_iter(std::mem::take(self).memory)
+    /// on. `buffer` has the bytes behind it.
+    pub(super) fn complete(&mut self, buffer: &mut BytesMut, now: Monotonic) -> Vec<RequestMemory> {
+        self.found_at = None;
+        self.held_since = None;
+        let Some(memory) = self.memory.take() else { return Vec::new() };
+        // The next request gets a buffer of its own, or it would keep the memory of the large one.
+        let next = BytesMut::from(&**buffer);
+        let handle = std::mem::replace(buffer, next);
+        if let Some(capacity) = self.capacity.take() {
+            self.spare_buffers.keep(handle, capacity, now);
+        }
+        vec![memory]
     }
 
     /// Decides the next step, and takes memory if there is some. Adds bytes that are moved in memory to `copied_bytes`.
@@ -92,11 +111,13 @@ impl LargeRequest {
         now: Monotonic,
         copied_bytes: &mut u64,
     ) -> usize {
-        // This reserves addresses only. The kernel adds pages as bytes arrive.
         let capacity = missing + SIZE_BYTES;
         if buffer.capacity() - buffer.len() < capacity {
             *copied_bytes += buffer.len() as u64;
-            buffer.reserve(capacity);
+            let mut larger = self.spare_buffers.take(buffer.len() + capacity);
+            self.capacity = Some(larger.capacity());
+            larger.extend_from_slice(buffer);
+            *buffer = larger;
         }
         self.memory = Some(memory);
         self.held_since = Some(now);
@@ -170,7 +191,7 @@ mod tests {
         assert!(buffer.capacity() >= 900_104);
         buffer.resize(900_099, 0);
         assert_eq!(step(&mut request, &budget, &mut buffer, 1, 0), Step::Receive { missing: 5 });
-        assert_eq!(request.complete().len(), 1);
+        assert_eq!(request.complete(&mut BytesMut::new(), NOW).len(), 1);
         assert!(!request.holds_memory());
     }
 

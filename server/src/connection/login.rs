@@ -320,11 +320,7 @@ impl<S: ShardSys> Login<'_, S> {
         loop {
             let missing_bytes = match next_frame(buffer, self.sasl.request_bytes_max) {
                 Ok(Frame::Complete(frame)) => {
-                    if large.holds_memory() {
-                        // The next frame gets a buffer of its own, or it would keep the memory of the large one.
-                        *buffer = BytesMut::from(&**buffer);
-                        self.memory.borrow_mut().extend(large.complete());
-                    }
+                    self.memory.borrow_mut().extend(large.complete(buffer, shard.sys.recent()));
                     shard.sys.pace().await;
                     return Ok(frame);
                 }

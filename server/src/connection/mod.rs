@@ -12,6 +12,7 @@ pub(crate) mod placement;
 mod read_ahead;
 mod requests;
 pub(crate) mod responses;
+mod spare_buffers;
 pub(crate) mod table;
 mod usage;
 

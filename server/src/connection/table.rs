@@ -10,12 +10,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use corelane_core::base::{Monotonic, ShardId};
-use corelane_core::limits::{FRAME_CHECK_INTERVAL_MS, LOGIN_MEMORY_BYTES_MAX, RESERVE_MEMORY_DIVISOR};
+use corelane_core::limits::{
+    FRAME_CHECK_INTERVAL_MS, LOGIN_MEMORY_BYTES_MAX, RESERVE_MEMORY_DIVISOR, SPARE_BUFFER_BYTES_MAX,
+};
 use corelane_core::protocol::ApiKey;
 
 use super::adopt;
 use super::placement::Placement;
 use super::responses::ResponseQueue;
+use super::spare_buffers::SpareBuffers;
 use crate::request::handover::Handover;
 use crate::request::memory_budget::requests::RequestBudget;
 use crate::services::Services;
@@ -41,6 +44,7 @@ pub(crate) struct Connections<S: ShardSys> {
     pub(crate) follower_budget: RequestBudget,
     /// The same for the large frames of logins.
     pub(super) login_budget: RequestBudget,
+    pub(super) spare_buffers: Rc<SpareBuffers>,
     pub(super) handshakes: HandshakeQueues,
     /// Decides which shard serves a connection.
     pub(crate) placement: Placement,
@@ -63,6 +67,7 @@ impl<S: ShardSys> Connections<S> {
     pub(crate) fn new(services: &Rc<Services<S>>) -> Rc<Self> {
         let Shard { sys, settings, .. } = &*services.shard;
         let may_move = settings.config.connections_move && !services.shard.is_control();
+        let spare_bytes_max = settings.machine.shard_pool_bytes(SPARE_BUFFER_BYTES_MAX, sys.shards());
         Rc::new(Self {
             shard: Rc::clone(&services.shard),
             services: Rc::clone(services),
@@ -70,6 +75,7 @@ impl<S: ShardSys> Connections<S> {
             request_budget: RequestBudget::new(settings.request_memory_bytes_max),
             follower_budget: RequestBudget::new(settings.request_memory_bytes_max / RESERVE_MEMORY_DIVISOR),
             login_budget: RequestBudget::new(LOGIN_MEMORY_BYTES_MAX),
+            spare_buffers: Rc::new(SpareBuffers::new(spare_bytes_max)),
             handshakes: HandshakeQueues::default(),
             placement: Placement::new(sys.shard(), sys.shards(), may_move, sys.now()),
             serving: RefCell::default(),
@@ -126,10 +132,11 @@ impl<S: ShardSys> Connections<S> {
         }
     }
 
-    pub(crate) fn close_idle_and_slow(&self) {
+    pub(crate) fn run_housekeeping(&self) {
         let now = self.shard.sys.now();
         self.close_idle(now);
         self.close_slow(now);
+        self.spare_buffers.drop_unused(now);
     }
 
     /// Notifies the other shards when this one becomes busy or stops being busy.

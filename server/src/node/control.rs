@@ -167,7 +167,7 @@ async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
     loop {
         shard.sys.sleep_until(shard.sys.now().plus_ms(interval_ms)).await;
         control.quorum.run_housekeeping();
-        connections.close_idle_and_slow();
+        connections.run_housekeeping();
         shard.report_file_shortage();
         if takes_members {
             control.cluster.check_directories(shard.directories());

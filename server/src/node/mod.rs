@@ -378,7 +378,7 @@ async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
             tier.tend_reads(now);
         }
         services.shares.run_housekeeping().await;
-        connections.close_idle_and_slow();
+        connections.run_housekeeping();
         connections.check_load();
         shard.counters.advance_window(&shard.sys, now);
         shard.storage.open_files.close_released();

@@ -103,7 +103,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             has_waited_through_pause: false,
             has_produced: false,
             usage: Usage::default(),
-            large: LargeRequest::default(),
+            large: LargeRequest::new(&connections.spare_buffers),
             read_ahead: ReadAhead::default(),
             begun_receive: None,
             deferred: Vec::new(),
@@ -172,12 +172,10 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                 Err(error) => return Err(End::Broker(error.to_string())),
             };
             let is_next_arriving = !self.buffer.is_empty() || self.transport.holds_more();
-            let memory = self.large.complete();
+            let memory = self.large.complete(&mut self.buffer, self.now);
             if let Some(memory) = memory.first() {
                 frame = memory.release_with(frame);
                 self.responses.liveness.has_received_large();
-                // The next request gets a buffer of its own, or it would keep the memory of the large one.
-                self.buffer = BytesMut::from(&*self.buffer);
             }
             self.wait_for_turn(api).await;
             let arrival = Arrival { memory, frame_bytes: frame.len(), is_next_arriving };
