@@ -1,7 +1,8 @@
 //! The bounds that follow the limits of the process.
 
 use super::{
-    BROKER_PRODUCERS_BYTES_MAX, CACHED_FILES, CACHED_FILES_MAX, CACHED_FILES_OF_A_SHARD_MIN, PRODUCER_ENTRY_BYTES,
+    BROKER_PRODUCERS_BYTES_MAX, CACHED_FILES, CACHED_FILES_MAX, CACHED_FILES_OF_A_SHARD_MIN, DIRECT_READ_BYTES_MAX,
+    DIRECT_READ_CHUNK_BYTES, PRODUCER_ENTRY_BYTES,
 };
 
 /// The limits of the process. `None` is no known limit.
@@ -24,6 +25,13 @@ impl MachineLimits {
     #[must_use]
     pub fn shard_pool_bytes(self, usual_bytes: usize, shards: u16) -> usize {
         self.memory_bytes.map_or(usual_bytes, |limit| usual_bytes.min(limit / 32 / usize::from(shards.max(1))))
+    }
+
+    /// The chunks that one shard has for direct reads. Each may keep a descriptor open.
+    #[must_use]
+    pub fn direct_read_bytes(self, shards: u16) -> usize {
+        let chunks = self.descriptors.map_or(usize::MAX, |limit| limit / 32 / usize::from(shards.max(1)));
+        self.shard_pool_bytes(DIRECT_READ_BYTES_MAX, shards).min(chunks.saturating_mul(DIRECT_READ_CHUNK_BYTES))
     }
 
     /// The producers that all partitions of a broker remember by default.

@@ -184,8 +184,9 @@ impl<File> FrameBuilder<File> {
                     if shard.storage.tail_cache.copy_batches(&batches, length, &mut self.joined) {
                         copied_bytes += length;
                     } else {
-                        let (file, position) = batches.into_file();
-                        self.push(Piece::File { file, position, len });
+                        let position = batches.position();
+                        let final_end = batches.final_end();
+                        self.push(Piece::File { file: batches.into_file(), position, len, final_end });
                     }
                 }
             }

@@ -256,11 +256,11 @@ impl<S: ShardSys> ResponseQueue<S> {
         for piece in pieces {
             match piece {
                 Piece::Bytes(bytes) => slices.push(bytes),
-                Piece::File { file, position, len } => {
+                Piece::File { file, position, len, final_end } => {
                     if !slices.is_empty() {
                         self.transport.send(std::mem::take(slices)).await?;
                     }
-                    self.transport.send_file(&file, position, len).await?;
+                    self.transport.send_file(&file, position, len, final_end).await?;
                 }
             }
         }

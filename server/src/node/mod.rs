@@ -382,6 +382,7 @@ async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
         connections.check_load();
         shard.counters.advance_window(&shard.sys, now);
         shard.storage.open_files.close_released();
+        shard.sys.drop_unused_read_ahead();
         shard.report_file_shortage();
     }
 }

@@ -135,6 +135,7 @@ fn run_shards(cores: &[usize], is_unpinned: bool, node: &Arc<Node>) -> Result<()
     let options = ShardOptions {
         has_control_thread: true,
         is_unpinned,
+        direct_read_bytes: node.settings.machine.direct_read_bytes(u16::try_from(cores.len()).unwrap_or(u16::MAX)),
         zero_copy_sends: config.zero_copy_sends,
         spin: Duration::from_micros(config.spin_us.into()),
         // A timeout of 0 would select the system's default.

@@ -14,8 +14,8 @@ use crate::sys::Sys;
 pub(crate) enum Piece<F> {
     /// Bytes in memory.
     Bytes(Bytes),
-    /// Bytes that the kernel sends from a file.
-    File { file: F, position: FilePosition, len: u32 },
+    /// Bytes that are sent from a file. It may be read ahead up to `final_end`.
+    File { file: F, position: FilePosition, len: u32, final_end: FilePosition },
 }
 
 /// The response to a request.

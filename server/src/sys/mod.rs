@@ -23,6 +23,7 @@ pub mod tokio;
 use std::future::{Future, poll_fn};
 use std::io;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::rc::Rc;
@@ -389,6 +390,13 @@ pub trait Sys: Clone + Sized + 'static {
         position: FilePosition,
         len: usize,
     ) -> impl Future<Output = io::Result<Bytes>> + 'static;
+    /// Announces that this shard reads or sends `range` now, and probably the bytes behind it next. Those that the page
+    /// cache lacks may then be read past it, and kept in memory for this open file.
+    ///
+    /// The bytes before `final_end` must not change, unless the file is opened anew for all later readers.
+    fn read_ahead(&self, _file: &Self::File, _range: Range<FilePosition>, _final_end: FilePosition) {}
+    /// Frees the memory of [`read_ahead`](Self::read_ahead) that has no reader any more. A shard calls this regularly.
+    fn drop_unused_read_ahead(&self) {}
     /// Writes all of `slices` one behind the other at `position` into the page cache.
     ///
     /// After an error any part of it may have been written: the caller truncates. Normally complete at the first

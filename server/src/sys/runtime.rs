@@ -7,6 +7,7 @@
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -26,9 +27,13 @@ use super::linux::jobs::Work;
 use super::linux::mailbox::Mailbox;
 use super::linux::signals::Signals;
 use super::linux::workers::Lane;
-use super::linux::{File, Host, Resources, Socket, StopSignal, clock, device, directory, file, kerberos, store};
+use super::linux::{
+    File, Host, Resources, Socket, StopSignal, clock, device, direct_reads, directory, file, kerberos, store,
+};
 use super::scheduler::Scheduler;
-use super::{Activity, BlockBuffer, DirectoryEntry, DiskSpace, Download, OpenMode, Sys, TicketCheck, glommio, tokio};
+use super::{
+    Activity, BlockBuffer, Class, DirectoryEntry, DiskSpace, Download, OpenMode, Sys, TicketCheck, glommio, tokio,
+};
 
 /// A shard's handle on the runtime that the node chose at its start. Shards send each other messages of type `M`.
 pub struct RuntimeSys<M> {
@@ -341,6 +346,17 @@ impl<M: Send + 'static> Sys for RuntimeSys<M> {
         len: usize,
     ) -> impl Future<Output = io::Result<Bytes>> + 'static {
         map_both!(&self.runtime, runtime => file::read_at(Rc::clone(&runtime.shard), file.clone(), position, len))
+    }
+
+    fn read_ahead(&self, file: &File, range: Range<FilePosition>, final_end: FilePosition) {
+        for device in self.resources().direct_reads.announce(file, range.start.0..range.end.0, final_end.0) {
+            let load = map_both!(&self.runtime, runtime => direct_reads::load(Rc::clone(&runtime.shard), device));
+            self.spawn_as(Class::Heavy, "direct reads", load);
+        }
+    }
+
+    fn drop_unused_read_ahead(&self) {
+        self.resources().direct_reads.drop_unused();
     }
 
     fn write_at(

@@ -11,6 +11,7 @@ use std::io;
 
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::FilePosition;
+use corelane_core::limits::ANNOUNCED_RANGE_BYTES_MAX;
 use corelane_core::security::Principal;
 use corelane_tls::Session;
 
@@ -100,12 +101,28 @@ impl<S: Sys> Transport<S> {
         }
     }
 
-    /// Sends `len` bytes of a file from `position`, in order with the other sends.
-    pub(crate) async fn send_file(&self, file: &S::File, position: FilePosition, len: u32) -> io::Result<()> {
-        match self.tls.get() {
-            None => self.sys.send_file(&self.connection, file, position, len).await,
-            Some(tls) => Box::pin(tls.send_file(&self.sys, &self.connection, file, position, len)).await,
+    /// Sends `len` bytes of a file from `position`, in order with the other sends. It may
+    /// [read ahead](Sys::read_ahead) up to `final_end`.
+    pub(crate) async fn send_file(
+        &self,
+        file: &S::File,
+        mut position: FilePosition,
+        mut len: u32,
+        final_end: FilePosition,
+    ) -> io::Result<()> {
+        // The parts have equal sizes, because a small one would not be read ahead.
+        for parts_left in (1..=len.div_ceil(ANNOUNCED_RANGE_BYTES_MAX)).rev() {
+            let part = len / parts_left;
+            let end = position.plus(part.into());
+            self.sys.read_ahead(file, position..end, final_end);
+            match self.tls.get() {
+                None => self.sys.send_file(&self.connection, file, position, part).await?,
+                Some(tls) => Box::pin(tls.send_file(&self.sys, &self.connection, file, position, part)).await?,
+            }
+            position = end;
+            len -= part;
         }
+        Ok(())
     }
 
     /// Closes both directions now. A TLS client is notified first.

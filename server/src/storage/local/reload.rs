@@ -90,6 +90,7 @@ impl<S: Sys> Writer<S> {
             self.sync_task.note_end_moved();
         }
         self.machine.change(|machine| *machine = reloaded);
+        // Bytes that were read ahead belong to the old open files, so no later reader gets truncated records.
         self.files.reset(active, active_log);
         self.producer_snapshots.reset(snapshots);
         self.transaction_indexes.reset(transaction_indexes);

@@ -246,6 +246,7 @@ impl Shard {
         drop((operations, timers, yielded));
         self.resources.scheduler.dismiss();
         self.resources.jobs.dismiss();
+        self.resources.direct_reads.dismiss();
         self.mailbox.dismiss();
     }
 

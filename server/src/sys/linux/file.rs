@@ -5,7 +5,7 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -14,10 +14,11 @@ use corelane_core::limits::{APPEND_BYTES_MAX, BLOCK_BYTES, QUEUED_CLOSES_MAX};
 use rustix::fs::{AtFlags, StatxFlags, fstat, statx};
 use rustix::io::{pwrite, pwritev, retry_on_intr};
 
-use super::page_cache::{by_cachestat, by_mincore};
+use super::direct_reads::Readers;
+use super::page_cache::{by_cachestat, by_mincore, is_resident};
 use super::preallocation::{self, Writes};
 use super::vectors::Vectors;
-use super::workers::{Lane, Workers};
+use super::workers::{self, Lane, Workers};
 use super::{Host, Resources, check, clock};
 use crate::sys::OpenMode;
 
@@ -37,6 +38,7 @@ struct Opened {
     descriptor: Option<std::fs::File>,
     workers: Arc<Workers>,
     writes: Writes,
+    readers: Mutex<Readers>,
 }
 
 /// Refers to a file without keeping it open.
@@ -47,9 +49,38 @@ impl WeakFile {
     pub(super) fn upgrade(&self) -> Option<File> {
         self.0.upgrade().map(File)
     }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.0.strong_count() > 0
+    }
 }
 
 impl File {
+    fn new(descriptor: std::fs::File, workers: Arc<Workers>) -> Self {
+        let descriptor = Some(descriptor);
+        Self(Arc::new(Opened { descriptor, workers, writes: Writes::default(), readers: Mutex::default() }))
+    }
+
+    /// Clones have the same number. No other file gets it while one of them, or a [`WeakFile`], exists.
+    pub(super) fn identity(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
+    }
+
+    pub(super) fn readers(&self) -> MutexGuard<'_, Readers> {
+        workers::lock(&self.0.readers)
+    }
+
+    /// Opens the file once more, for reads past the page cache. Its name may have changed or gone. For helper threads.
+    pub(super) fn open_direct_now(&self) -> io::Result<Self> {
+        // btrfs, ZFS, tmpfs and FUSE state no alignment. They accept the flag, but may copy or cache all the same.
+        if !(1..=BLOCK_BYTES).contains(&direct_alignment(self)) {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
+        let path = format!("/proc/self/fd/{}", self.as_raw_fd());
+        let descriptor = std::fs::OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(path)?;
+        Ok(Self::new(descriptor, Arc::clone(&self.0.workers)))
+    }
+
     pub(super) fn downgrade(&self) -> WeakFile {
         WeakFile(Arc::downgrade(&self.0))
     }
@@ -105,7 +136,7 @@ fn open_now(path: &Path, mode: OpenMode, workers: Arc<Workers>) -> io::Result<Fi
         OpenMode::CreateNew => options.write(true).create_new(true),
         OpenMode::Blocks => options.write(true).custom_flags(libc::O_DIRECT),
     };
-    let file = File(Arc::new(Opened { descriptor: Some(options.open(path)?), workers, writes: Writes::default() }));
+    let file = File::new(options.open(path)?, workers);
     match mode {
         OpenMode::Read => {}
         OpenMode::Write | OpenMode::Create | OpenMode::CreateNew => preallocation::track(&file),
@@ -114,11 +145,16 @@ fn open_now(path: &Path, mode: OpenMode, workers: Arc<Workers>) -> io::Result<Fi
     Ok(file)
 }
 
-/// Linux itself checks the alignment of direct I/O only at a write. A file system that states none reports 0.
-fn check_alignment(file: &File) -> io::Result<()> {
+/// The alignment that direct I/O needs; 0 if the file system states none.
+fn direct_alignment(file: &File) -> usize {
     let status = statx(file.as_std(), "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN);
-    let bytes = status.map_or(0, |status| status.stx_dio_offset_align.max(status.stx_dio_mem_align));
-    if bytes as usize > BLOCK_BYTES {
+    status.map_or(0, |status| status.stx_dio_offset_align.max(status.stx_dio_mem_align) as usize)
+}
+
+/// Linux itself checks the alignment of direct I/O only at a write.
+fn check_alignment(file: &File) -> io::Result<()> {
+    let bytes = direct_alignment(file);
+    if bytes > BLOCK_BYTES {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("O_DIRECT needs blocks of {bytes} bytes")));
     }
     Ok(())
@@ -168,9 +204,15 @@ pub(crate) async fn read_at(shard: Rc<impl Host>, file: File, position: FilePosi
         len = usize::try_from(left).unwrap_or(usize::MAX).min(len);
     }
     let mut buffer = BytesMut::with_capacity(len);
+    let direct_reads = &shard.resources().direct_reads;
     while buffer.len() < len {
         let want = (len - buffer.len()).min(READ_BYTES_MAX);
-        match read_cached(&file, position, want, &mut buffer) {
+        direct_reads.wait(&file, position).await;
+        let copied = direct_reads.read(&file, position, want, |bytes| {
+            buffer.extend_from_slice(bytes);
+            Ok(bytes.len())
+        });
+        match copied.map_or_else(|| read_cached(&file, position, want, &mut buffer), |count| count.map(Some)) {
             Ok(Some(0)) => break,
             Ok(Some(count)) => {
                 position += count as u64;
@@ -236,7 +278,7 @@ fn read_some(file: &File, position: u64, want: usize, buffer: &mut BytesMut, fla
 
 /// Loads a range into the page cache, so that sending it does not wait for the device.
 pub(crate) async fn make_resident(shard: &Rc<impl Host>, file: &File, position: u64, len: usize) -> io::Result<()> {
-    if by_cachestat(file, position, len) == Some(true) || by_mincore(file, position, len) {
+    if is_resident(file, position, len) {
         return Ok(());
     }
     shard.read_cold(file.clone(), position, len, BytesMut::with_capacity(len)).await.map(drop)

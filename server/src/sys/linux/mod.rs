@@ -8,6 +8,7 @@ pub(crate) mod cgroup;
 pub(super) mod clock;
 pub(super) mod cores;
 pub(super) mod device;
+pub(super) mod direct_reads;
 pub(super) mod directory;
 pub(crate) mod download;
 pub(super) mod file;
@@ -53,6 +54,7 @@ pub use store::install_store;
 pub use time_slices::{give_way, let_shards_go_first};
 
 use bytes::BytesMut;
+use direct_reads::DirectReads;
 use jobs::{Jobs, Work};
 use resolver::Resolver;
 use stall_guard::StallGuard;
@@ -77,6 +79,8 @@ pub struct ShardOptions {
     pub is_unpinned: bool,
     /// The kernel sends large buffers without a copy. Only with io_uring.
     pub zero_copy_sends: bool,
+    /// The memory of a shard for [`Sys::read_ahead`](super::Sys::read_ahead).
+    pub direct_read_bytes: usize,
 }
 
 /// The state of a shard that the shared operations use.
@@ -86,6 +90,7 @@ pub(super) struct Resources {
     resolver: Resolver,
     pub(super) random: clock::Random,
     pub(super) stall_guard: StallGuard,
+    pub(super) direct_reads: DirectReads,
     /// Reused by each small write.
     write_buffer: RefCell<Vec<u8>>,
     /// See [`ShardOptions::peer_timeout`].
@@ -100,6 +105,7 @@ impl Resources {
             resolver: Resolver::default(),
             random: clock::Random::default(),
             stall_guard: StallGuard::default(),
+            direct_reads: DirectReads::new(options.direct_read_bytes),
             write_buffer: RefCell::default(),
             peer_timeout: options.peer_timeout,
         }

@@ -10,7 +10,12 @@ pub fn has_cachestat(file: &std::fs::File) -> bool {
     by_cachestat(file, 0, 1) == Some(true)
 }
 
-/// Whether the page cache holds the whole range. `None` if the kernel lacks cachestat(2).
+/// Whether the page cache holds the whole range.
+pub(super) fn is_resident(file: &File, position: u64, len: usize) -> bool {
+    by_cachestat(file, position, len) == Some(true) || by_mincore(file, position, len)
+}
+
+/// The same by cachestat(2). `None` if the kernel lacks that.
 pub(super) fn by_cachestat(file: &impl AsRawFd, position: u64, len: usize) -> Option<bool> {
     /// Since Linux 6.5; the same number on every architecture.
     const SYS_CACHESTAT: libc::c_long = 451;

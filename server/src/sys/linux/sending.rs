@@ -9,7 +9,7 @@ use corelane_core::base::FilePosition;
 
 use super::Host;
 use super::file::{self, File};
-use super::socket::{SEND_BYTES_MAX, send_file_some, send_some};
+use super::socket::{SEND_BYTES_MAX, send_file_some, send_slice, send_some};
 
 /// A smaller send never waits for a turn, so neither does an acknowledgement.
 const PACED_BYTES_MIN: usize = 16 * 1024;
@@ -64,11 +64,20 @@ pub(crate) async fn send(outlet: impl Outlet, mut slices: Vec<Bytes>) -> io::Res
 pub(crate) async fn send_file<O: Outlet>(outlet: O, file: File, position: FilePosition, len: u32) -> io::Result<()> {
     let mut position = position.0;
     let end = position.saturating_add(u64::from(len));
+    let direct_reads = &outlet.shard().resources().direct_reads;
     while position < end {
+        direct_reads.wait(&file, position).await;
         outlet.shard().pace().await;
         let count = usize::try_from(end - position).unwrap_or(usize::MAX).min(SEND_BYTES_MAX);
-        file::make_resident(outlet.shard(), &file, position, count).await?;
-        match outlet.attempt(|| send_file_some(outlet.socket(), O::IS_BLOCKING, &file, position, count)) {
+        let send_copy = |bytes: &[u8]| outlet.attempt(|| send_slice(outlet.socket(), bytes));
+        let sent = match direct_reads.read(&file, position, count, send_copy) {
+            Some(sent) => sent,
+            None => {
+                file::make_resident(outlet.shard(), &file, position, count).await?;
+                outlet.attempt(|| send_file_some(outlet.socket(), O::IS_BLOCKING, &file, position, count))
+            }
+        };
+        match sent {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(sent) => position += sent as u64,
             Err(error) => wait_or_fail(&outlet, error).await?,

@@ -56,10 +56,15 @@ pub(crate) fn listen(address: SocketAddr) -> io::Result<(OwnedFd, SocketAddr)> {
 /// One attempt to send the first slices, without waiting.
 pub(crate) fn send_some(socket: &impl AsFd, slices: &[Bytes]) -> io::Result<usize> {
     if let [only] = slices {
-        return Ok(net::send(socket, &only[..only.len().min(SEND_BYTES_MAX)], SEND_FLAGS)?);
+        return send_slice(socket, only);
     }
     let vectors = Vectors::<SEND_SLICES_MAX>::of(slices.iter().map(|slice| &slice[..]), SEND_BYTES_MAX);
     Ok(net::sendmsg(socket, vectors.as_slice(), &mut SendAncillaryBuffer::default(), SEND_FLAGS)?)
+}
+
+/// The same for one slice.
+pub(crate) fn send_slice(socket: &impl AsFd, slice: &[u8]) -> io::Result<usize> {
+    Ok(net::send(socket, &slice[..slice.len().min(SEND_BYTES_MAX)], SEND_FLAGS)?)
 }
 
 /// One attempt to send from a file, without waiting for the socket. `is_blocking` is the socket's mode.

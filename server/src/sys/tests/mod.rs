@@ -6,6 +6,7 @@
 
 mod block_buffers;
 mod connect;
+mod direct_reads;
 pub(super) mod files;
 mod mail;
 pub(super) mod network;

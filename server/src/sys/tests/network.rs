@@ -19,7 +19,7 @@ use crate::sys::{OpenMode, Sys};
 const LOOPBACK: &str = "127.0.0.1:0";
 
 /// The mail between the shards of these tests.
-enum Letter {
+pub(super) enum Letter {
     /// A connection, and its bytes that were received but not echoed yet.
     Connection(Socket, BytesMut),
     Exit,
@@ -253,7 +253,7 @@ fn two_families_listen_on_one_port() {
 }
 
 /// A connection on a shard and its peer, a blocking socket of the test.
-async fn pair<M: Send + 'static>(sys: &super::RuntimeSys<M>) -> (Connection, TcpStream) {
+pub(super) async fn pair<M: Send + 'static>(sys: &super::RuntimeSys<M>) -> (Connection, TcpStream) {
     let listener = sys.listen(LOOPBACK.parse().unwrap()).unwrap();
     let client = TcpStream::connect(sys.local_address(&listener)).unwrap();
     let (socket, peer) = sys.accept(&listener).await.unwrap();

@@ -106,7 +106,10 @@ impl<File> BatchList<File> {
             Some(remote) => Place::Remote(
                 remote.slice(usize::try_from(position.0).ok()?..usize::try_from(position.0 + bytes).ok()?),
             ),
-            None => Place::Local(StoredBatches { file: self.file?, position, cached: self.cached }),
+            // The walk over the headers has brought the batches into the page cache, so nothing is read ahead.
+            None => {
+                Place::Local(StoredBatches { file: self.file?, position, final_end: position, cached: self.cached })
+            }
         };
         (bytes > 0).then_some((place, bytes))
     }

@@ -31,6 +31,7 @@ pub(in crate::storage) struct ReadHandle<File> {
 pub struct StoredBatches<File> {
     file: File,
     position: FilePosition,
+    final_end: FilePosition,
     cached: Cached,
 }
 
@@ -38,6 +39,12 @@ impl<File> StoredBatches<File> {
     /// The position of the first batch in its segment.
     pub(crate) fn position(&self) -> FilePosition {
         self.position
+    }
+
+    /// How far the file may be [read ahead](Sys::read_ahead). Only a truncation changes visible records, and the log
+    /// then opens its files anew.
+    pub(crate) fn final_end(&self) -> FilePosition {
+        self.final_end
     }
 
     /// Reads the first `len` bytes, from the shard's memory if it has them.
@@ -53,9 +60,9 @@ impl<File> StoredBatches<File> {
         }
     }
 
-    /// The file and the position, for `sendfile`.
-    pub(crate) fn into_file(self) -> (File, FilePosition) {
-        (self.file, self.position)
+    /// The file, for `sendfile`.
+    pub(crate) fn into_file(self) -> File {
+        self.file
     }
 
     /// Whether memory had the batches when they were found.
@@ -73,7 +80,7 @@ impl<File> StoredBatches<File> {
     where
         File: Clone,
     {
-        Self { file: self.file.clone(), position: self.position, cached: Cached::No }
+        Self { file: self.file.clone(), cached: Cached::No, ..*self }
     }
 }
 

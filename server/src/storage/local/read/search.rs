@@ -96,7 +96,7 @@ impl<S: Sys> Segments<S> {
                 };
                 let goes_on = later.is_some_and(|later| stable.is_none_or(|stable| later < stable.offset));
                 let cached = self.cached(segment, &file, position, whole_bytes);
-                let batches = StoredBatches { file: file.file, position, cached };
+                let batches = StoredBatches { file: file.file, position, final_end: end, cached };
                 let range = Range { batches, bytes, whole_bytes, first_bytes: batch.end.0 - position.0 };
                 return Ok(Some(FoundRange { range, goes_on, aborted }));
             }
