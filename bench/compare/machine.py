@@ -5,15 +5,15 @@ import platform
 import re
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from harness.paths import REPOSITORY, WORK
 
 HERE = Path(__file__).resolve().parent
-# The environment has this variable while the data is on a slowed device.
-SYNC_MS = "CORELANE_BENCH_SYNC_MS"
+# The environment has this variable while the data is on a slowed device. It says how slow that is.
+SLOWED = "CORELANE_BENCH_SLOWED"
 
 
 def machine() -> str:
@@ -21,7 +21,7 @@ def machine() -> str:
     model = re.search(r"model name\s*: (.*)", description)
     memory_gb = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 1e9
     processor = model[1] if model else platform.machine()
-    slowed = f", syncs slowed to {os.environ[SYNC_MS]} ms" if SYNC_MS in os.environ else ""
+    slowed = f", {os.environ[SLOWED]}" if SLOWED in os.environ else ""
     cores = "virtual cores" if " hypervisor" in description else "hardware threads"
     return f"{os.cpu_count()} {cores} of {processor}, {memory_gb:.0f} GB, Linux {platform.release()}{slowed}"
 
@@ -65,8 +65,17 @@ def warm_pages(mib: int) -> Iterator[None]:
         yield
 
 
+def let_free_pages_cool() -> None:
+    """Linux reports freed pages to a virtual machine's host after 2 s (`mm/page_reporting.c`)."""
+    time.sleep(3)
+
+
 def forget(directory: Path) -> None:
     """Drops the synced files below a directory from the page cache."""
-    for path in filter(Path.is_file, directory.rglob("*")):
+    forget_files(filter(Path.is_file, directory.rglob("*")))
+
+
+def forget_files(paths: Iterable[Path]) -> None:
+    for path in paths:
         with path.open("rb") as file:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)

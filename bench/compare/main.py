@@ -19,6 +19,7 @@ COMMANDS = {
     "table": "the README's table: equal work from Java's clients, in long rounds",
     "workloads": "CPU, memory, latency and capacity on the workloads of `corelane perf run` (the default)",
     "cost": "the CPU for identical requests",
+    "throughput": "the highest throughput, a replay from the disk, and the work of the device",
     "neighbours": "the latency of a small stream beside other work",
     "soak": "30 minutes of `keys`, while segments roll and retention deletes",
     "publish": "writes the results of `table` and `neighbours` into the README and docs/benchmarks",
@@ -60,13 +61,18 @@ def main(argv: list[str]) -> int:
     parser.add_argument("--load-binary", type=program,
                         help="the program for `corelane perf` (default: that of --binary); with neither, one is built")
     parser.add_argument("--sync-ms", type=int, help="put the data on a device whose syncs take this long; needs root")
+    parser.add_argument("--slow-disk", action="store_true",
+                        help="put the data on a device of 100 MB/s, whose requests take at least 5 ms; needs root")
     options, rest = parser.parse_known_args(argv)
     if rest in (["-h"], ["--help"]):
         parser.print_help()
         return 0
     command = rest.pop(0) if rest and rest[0] in COMMANDS else "workloads"
-    if options.sync_ms is not None and (options.sync_ms < 1 or command not in ("workloads", "cost")):
-        parser.error("--sync-ms takes a positive number, and is for workloads and cost")
+    if options.sync_ms is not None and options.sync_ms < 1:
+        parser.error("--sync-ms takes a positive number")
+    is_slowed = options.sync_ms or options.slow_disk
+    if is_slowed and command not in ("workloads", "cost", "throughput"):
+        parser.error("--sync-ms and --slow-disk are for workloads, cost and throughput")
     binary = options.binary or options.load_binary
     if not binary:
         binary = REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target") / "release" / "corelane"
@@ -80,7 +86,7 @@ def main(argv: list[str]) -> int:
     sys.argv[0] = f"run {command}"
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        with slow_device.holding_data(options.sync_ms) if options.sync_ms else nullcontext():
+        with slow_device.holding_data(options.sync_ms, options.slow_disk) if is_slowed else nullcontext():
             return importlib.import_module(command.replace("-", "_")).main(rest) or 0
     except KeyboardInterrupt:
         return 130

@@ -1,7 +1,7 @@
 // A FUSE file system of one file, whose syncs take a given time and store nothing. slow_device.py makes a disk of it.
 //
-// Arguments: a file, and milliseconds. It mounts itself over that file, which keeps the bytes, and prints a line. It ends
-// when it is unmounted.
+// Arguments: a file, and the milliseconds of a sync. Two more slow down reads and writes: the least milliseconds of each,
+// and their MB/s. It mounts itself over that file, which keeps the bytes, and prints a line. It ends when it is unmounted.
 
 #define _GNU_SOURCE
 #include <errno.h>
@@ -12,11 +12,12 @@
 #include <sys/mount.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
+#include <time.h>
 #include <unistd.h>
 
 enum { DATA_BYTES_MAX = 1 << 20 };
 
-static int fuse, file, sync_ms;
+static int fuse, file, sync_ms, request_ms, mb_per_second;
 static struct {
     struct fuse_in_header header;
     union {
@@ -39,7 +40,19 @@ static void reply(void *body, ssize_t length) {
     if (writev(fuse, parts, 2) < 0 && errno != ENOENT) fail("slow_file: reply");
 }
 
+// Waits until a read or a write would have ended that began at `due`.
+static void take_time(struct timespec due, long bytes) {
+    if (!mb_per_second) return;
+    long transfer_ns = bytes * 1000 / mb_per_second, least_ns = request_ms * 1000000L;
+    due.tv_nsec += transfer_ns > least_ns ? transfer_ns : least_ns;
+    due.tv_sec += due.tv_nsec / 1000000000;
+    due.tv_nsec %= 1000000000;
+    clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &due, NULL);
+}
+
 static void serve(void) {
+    struct timespec begun;
+    clock_gettime(CLOCK_MONOTONIC, &begun);
     switch (request.header.opcode) {
     case FUSE_INIT: {
         struct fuse_init_out out = {
@@ -59,11 +72,13 @@ static void serve(void) {
     }
     case FUSE_READ: {
         ssize_t length = pread(file, request.data, request.read.size, request.read.offset);
+        take_time(begun, length);
         return reply(request.data, length < 0 ? -errno : length);
     }
     case FUSE_WRITE: {
         ssize_t length = pwrite(file, request.data, request.write.size, request.write.offset);
         struct fuse_write_out out = {.size = length};
+        take_time(begun, length);
         return reply(&out, length < 0 ? -errno : (ssize_t)sizeof out);
     }
     case FUSE_FSYNC:
@@ -75,8 +90,12 @@ static void serve(void) {
 }
 
 int main(int count, char **arguments) {
-    if (count != 3) return 2;
+    if (count != 3 && count != 5) return 2;
     sync_ms = atoi(arguments[2]);
+    if (count == 5) {
+        request_ms = atoi(arguments[3]);
+        mb_per_second = atoi(arguments[4]);
+    }
     if ((file = open(arguments[1], O_RDWR)) < 0) fail(arguments[1]);
     if ((fuse = open("/dev/fuse", O_RDWR)) < 0) fail("/dev/fuse");
     char options[96];

@@ -22,6 +22,7 @@ with pytest.MonkeyPatch.context() as patch:
     import workloads
     from ordered.workers import Job, check
     from results import Results, turns
+    from throughput import device
 
 
 def test_a_subject_has_a_name_a_build_and_settings():
@@ -39,6 +40,13 @@ def test_wrong_subjects_are_refused(text):
 def test_wrong_rows_are_refused(text):
     with pytest.raises(argparse.ArgumentTypeError):
         workloads.parse_row(text)
+
+
+def test_the_work_of_a_device_is_counted_for_the_stored_bytes():
+    before = device.parse_counts("  10 7 2000 9  30 7 8000 9 0 5 5")
+    after = device.parse_counts("  12 8 3000 9  36 8 12000 9 0 6 6")
+    assert device.work(before, after, 1_024_000) == {device.WRITTEN: 2, device.READ: 0.5, device.REQUESTS: 7.8125}
+    assert device.work(None, None, 1) == {}
 
 
 def test_each_round_begins_with_another_subject():

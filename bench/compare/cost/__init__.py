@@ -103,7 +103,7 @@ class Turn:
 
     def measure(self) -> tuple[Figures, list[str]]:
         shape, subject = self.load.shape, self.cluster.subject
-        step_bytes = sum(map(len, self.load.batches))
+        step_bytes = self.load.step_bytes
         frame_bytes = math.ceil(step_bytes / min(subject.shards, shape.partitions) / BLOCK_BYTES) * BLOCK_BYTES
         # Each turn has checkpoints, or the median would leave them out.
         journal_steps = JOURNAL_BYTES / frame_bytes if shape.is_strict and not subject.is_kafka else 0

@@ -15,7 +15,7 @@ from types import SimpleNamespace
 from brokers import Cluster
 from crc32c import crc32c
 
-from harness.batch import CRC_AT, CRC_COVERS_FROM
+from harness.batch import CRC_AT, CRC_COVERS_FROM, HEADER
 from harness.connection import Connection
 from harness.waiting import NotYet, until
 
@@ -53,6 +53,10 @@ class Link(Connection):
         self.session_id = 0
         self.waited_seconds = 0.0
 
+    def make_room(self, response_bytes: int) -> None:
+        if len(self.buffer) < response_bytes:
+            self.buffer = memoryview(bytearray(response_bytes))
+
     def exchange(self, api: tuple[int, int], bodies: list[bytes]) -> list[memoryview]:
         """Sends all requests at once. The bodies of the responses are valid until the next exchange."""
         frames = b"".join(frame(api, number, body) for number, body in enumerate(bodies))
@@ -83,13 +87,16 @@ class Link(Connection):
 
 class Load:
     def __init__(self, topic: str, shape: Shape, links: list[Link]):
+        self.topic = topic
         self.shape = shape
         self.links = links
         # The start of a list of one topic, in requests and responses.
         self.topics = struct.pack(">ih", 1, len(topic)) + topic.encode()
         self.producer = until("a producer id", lambda: accepted(links[0].call("InitProducerId", 4)))
         self.batches = [bytearray(template(shape, partition)) for partition in range(shape.partitions)]
+        self.step_bytes = sum(map(len, self.batches))
         self.steps = 0
+        self.acks = -1
 
     def step(self) -> float:
         """Returns the seconds from requests to responses, which leave out building and checking them."""
@@ -103,6 +110,36 @@ class Load:
         self.steps += 1
         return sum(link.waited_seconds for link in self.links)
 
+    def produce(self) -> None:
+        """A step without its readers."""
+        offset = self.steps * self.shape.batch_records
+        self._stamp(sequence=offset)
+        self._produce(self.links[0], offset)
+        self.steps += 1
+
+    def read_old(self, link: Link, step: int) -> int:
+        """Fetches up to 1 MiB of each partition from a step on, and returns the next step.
+
+        It checks the offset and the records of each partition's last whole batch.
+        """
+        link.make_room(len(self.batches) * (MIB + FETCHED.size) + MIB)
+        entries = self.fetch(link, step * self.shape.batch_records)
+        counts: list[int] = []
+        end = 0
+        while end < len(entries):
+            partition, error, _, length = FETCHED.unpack_from(entries, end)
+            sent = self.batches[partition]
+            counts.append(length // len(sent))
+            expect("Fetch's error, and whether it has a batch", (error, counts[-1] > 0), (0, True))
+            start = end + FETCHED.size
+            end = start + length
+            last = entries[start + (counts[-1] - 1) * len(sent) :][: len(sent)]
+            expect("a batch's offset", int.from_bytes(last[:8]), (step + counts[-1] - 1) * self.shape.batch_records)
+            if not sent.endswith(last[HEADER.size :]):
+                raise AssertionError(f"partition {partition} has other records after step {step} than were sent")
+        expect("partitions, and different counts of batches", (len(counts), len(set(counts))), (len(self.batches), 1))
+        return step + counts[0]
+
     def _stamp(self, sequence: int) -> None:
         stamp = struct.pack(">qhi", self.producer.producer_id, self.producer.producer_epoch, sequence)
         for batch in self.batches:
@@ -112,8 +149,8 @@ class Load:
     def produce_bodies(self) -> list[bytes]:
         entries = [struct.pack(">ii", partition, len(batch)) + batch for partition, batch in enumerate(self.batches)]
         count = 1 if self.shape.has_request_per_batch else len(entries)
-        # No transactional id, and acks=all.
-        head = struct.pack(">hhi", -1, -1, TIMEOUT_SECONDS * 1000) + self.topics + struct.pack(">i", count)
+        # No transactional id.
+        head = struct.pack(">hhi", -1, self.acks, TIMEOUT_SECONDS * 1000) + self.topics + struct.pack(">i", count)
         return [b"".join([head, *entries[first : first + count]]) for first in range(0, len(entries), count)]
 
     def _produce(self, link: Link, offset: int) -> None:
