@@ -141,6 +141,13 @@ REFUSED: dict[str, tuple[Callable, str]] = {
 }
 
 
+def test_check_finds_a_name_rule_that_a_start_refuses(broker_identity, tmp_path):
+    settings = stored(broker_identity.pem, principal_mapping_rules="RULE:^CN=([[:alpha:]]+)$/$1/,DEFAULT")
+    command = [Corelane.binary, "check", start(tmp_path, free_port(), settings)[-1]]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS, check=False)
+    assert done.returncode == 2 and "ssl.principal.mapping.rules" in done.stderr, done.stderr
+
+
 @pytest.mark.parametrize("what", REFUSED)
 def test_a_broker_does_not_start_with(what, authority, broker_identity, tmp_path):
     settings, said = REFUSED[what]

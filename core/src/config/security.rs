@@ -14,6 +14,7 @@ use super::resolution::{Resolution, may_be_secret};
 use super::roles::NodeKind;
 use super::sasl::{OF_SASL, SaslConfig};
 use crate::compact::CompactCollect;
+use crate::security::mapping::MappingRules;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -125,6 +126,19 @@ impl ListenerSecurity {
     #[must_use]
     pub fn value(&self, name: &str) -> Option<&str> {
         self.set(name).or_else(|| find(BROKER, name).and_then(|definition| definition.default))
+    }
+
+    /// The rules that name the users of certificates. `None` unless the protocol is SSL.
+    ///
+    /// # Errors
+    /// A rule is malformed.
+    pub fn mapping_rules(&self) -> Result<Option<MappingRules>, ConfigError> {
+        const NAME: &str = "ssl.principal.mapping.rules";
+        let parse = || MappingRules::parse(self.value(NAME).unwrap_or_default());
+        (self.protocol == SecurityProtocol::Ssl)
+            .then(parse)
+            .transpose()
+            .map_err(|why| self.error(NAME, &why.to_string()))
     }
 
     /// As [`value`](Self::value), but without the default.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelane_core::base::Timestamp;
-use corelane_core::config::{ConfigError, ListenerSecurity, SecurityProtocol};
+use corelane_core::config::{ConfigError, ListenerSecurity};
 use corelane_core::protocol::KafkaString;
 use corelane_core::security::Principal;
 use corelane_core::security::certificates::subject_name;
@@ -19,7 +19,6 @@ use rustls::sign::SingleCertAndKey;
 use super::verifier::TrustStoreVerifier;
 
 const CLIENT_AUTH: &str = "ssl.client.auth";
-const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
 
 /// In DER.
 type Trusted = Vec<Vec<u8>>;
@@ -29,7 +28,7 @@ type Trusted = Vec<Vec<u8>>;
 pub(crate) enum PrincipalError {
     #[error("the client's certificate has no readable subject")]
     NoSubject,
-    #[error("no rule of {MAPPING_RULES} fits the client's certificate: {subject}")]
+    #[error("no rule of ssl.principal.mapping.rules fits the client's certificate: {subject}")]
     NoRule { subject: String },
 }
 
@@ -48,14 +47,7 @@ impl TlsListener {
         read_file: ReadFile<'_>,
     ) -> Result<Self, ConfigError> {
         let stores = Renewable::open(purpose, security, read_file, configure)?;
-        let names = match security.protocol {
-            SecurityProtocol::Ssl => {
-                let rules = security.value(MAPPING_RULES).unwrap_or_default();
-                Some(MappingRules::parse(rules).map_err(|why| security.error(MAPPING_RULES, &why.to_string()))?)
-            }
-            _ => None,
-        };
-        Ok(Self { stores, names })
+        Ok(Self { stores, names: security.mapping_rules()? })
     }
 
     pub(crate) fn config(&self) -> Arc<ServerConfig> {

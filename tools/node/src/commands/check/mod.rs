@@ -36,7 +36,7 @@ use std::process::ExitCode;
 use clap::Args;
 use corelane_server::sys::glommio::preflight;
 use corelane_server::sys::linux::clock_is_synchronized;
-use corelane_tools::support::broker_settings::BrokerSettings;
+use corelane_tools::support::broker_settings::{BrokerSettings, refused};
 use corelane_tools::support::failure::Failure;
 use corelane_tools::support::output::{OutputArguments, line, note, print_json};
 use serde::Serialize;
@@ -135,6 +135,9 @@ impl Check {
     fn subjects(self) -> Result<(Vec<Directory>, Option<Tiering>), Failure> {
         if self.dir.is_empty() {
             let (config, notices) = self.settings.with_file(self.file).read()?;
+            for security in &config.security {
+                security.mapping_rules().map_err(|error| refused(&[error]))?;
+            }
             let directories = config.log_dirs.iter().map(|name| Directory::of_settings(Path::new(name)));
             return Ok((directories.collect::<Result<_, _>>()?, Tiering::of(&config, &notices)));
         }
