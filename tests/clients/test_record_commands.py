@@ -265,6 +265,8 @@ def test_every_option_takes_dates_and_distances(plain, topic):
         assert plain.out(*reset, "--to-datetime", when).strip() == f"{topic},0,{offset}"
     for duration in ("2h", "-2h", "PT2H"):
         assert plain.out(*reset, "--by-duration", duration).strip() == f"{topic},0,3"
+    for before_1970 in [("--by-duration", "P30000D"), ("--to-datetime", "1969-12-31T23:59:59.999Z")]:
+        assert plain.out(*reset, *before_1970).strip() == f"{topic},0,0"
     for command, *options in [("consume", "-e", "--timestamp"), ("produce", "--timestamp"), ("offsets", "--time")]:
         assert f"seconds, write {START_MS}" in plain.errors(command, topic, *options, START_MS // 1000, status=0)
         assert "-1h" in plain.errors(command, topic, *options, "1h", status=2)

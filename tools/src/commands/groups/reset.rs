@@ -193,7 +193,8 @@ fn plan(admin: &mut Admin, group: &str, is_share: bool, reset: &Reset) -> Result
     let starts = offsets_at(admin, &partitions, EARLIEST)?;
     let ends = offsets_at(admin, &partitions, LATEST)?;
     let by_time = match reset.to {
-        ResetTarget::Time(time) => offsets_at(admin, &partitions, time.0)?,
+        // Negative timestamps have special meanings.
+        ResetTarget::Time(time) => offsets_at(admin, &partitions, time.0.max(0))?,
         _ => BTreeMap::new(),
     };
     let current = match reset.to {
