@@ -53,3 +53,15 @@ def test_files_of_records_are_refused_too(brokers, tmp_path):
         refusal("perf", "producer", *target, "--num-records", "1", "--payload-file", str(file)),
     ):
         assert CAUSE in said, said
+
+
+@pytest.mark.parametrize(
+    ("content", "line"),
+    [("node.id=1\n".encode("utf-32"), 1), (b"node.id=1\n" + "num.partitions=2\r\n".encode("utf-16"), 2)],
+    ids=["utf-32", "appended-utf-16"],
+)
+def test_settings_in_another_wide_encoding_are_not_ignored(tmp_path, content, line):
+    file = tmp_path / "wide"
+    file.write_bytes(content)
+    said = refusal(*START.format(data=tmp_path / "data").split(), "--config", str(file))
+    assert f"{file}:{line}" in said and "NUL characters" in said, said

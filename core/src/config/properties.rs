@@ -87,9 +87,14 @@ pub fn parse_override(text: &str) -> Result<Setting, ConfigError> {
 /// `\uXXXX`, and `\` before any other character.
 ///
 /// # Errors
-/// Every line that is malformed.
+/// Every line that is malformed, or the first with a NUL character.
 pub fn parse_properties(path: &str, text: &str) -> Result<Vec<Setting>, Vec<ConfigError>> {
     let path: Arc<str> = path.into();
+    // Otherwise such text would pass for settings that nobody knows, and the defaults would apply.
+    if let Some((line, _)) = (1..).zip(natural_lines(text)).find(|(_, line)| line.contains('\0')) {
+        let why = "the line has NUL characters, as UTF-32 or added UTF-16 has them; save the whole file as UTF-8";
+        return Err(vec![ConfigError::new(SettingSource::File { path, line }, why.to_owned())]);
+    }
     let mut settings = Vec::new();
     let mut errors = Vec::new();
     for (line, logical) in logical_lines(text) {
