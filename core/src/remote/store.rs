@@ -8,6 +8,14 @@ use bytes::Bytes;
 
 use crate::base::Offset;
 
+/// The offsets that the batches of a segment must have, in order.
+#[derive(Clone, Debug)]
+pub struct SegmentOffsets {
+    pub range: Range<Offset>,
+    /// Some may be missing, as after a compaction.
+    pub may_have_gaps: bool,
+}
+
 /// One operation. Keys are whole, with their prefix. Only `Get` returns bytes.
 ///
 /// A write succeeds only if the store has confirmed the checksum of each byte, or the object was read back. After a
@@ -17,8 +25,8 @@ pub enum StoreCall<File> {
     /// Stores a small object durably.
     Put { key: String, contents: Bytes },
     /// Stores the first `bytes` of a segment's file durably. It verifies the checksums of the batches on the way.
-    /// With `offsets`, the batches must have exactly those.
-    Upload { key: String, file: File, bytes: u64, offsets: Option<Range<Offset>>, pace: UploadPace },
+    /// It also checks their offsets, which no checksum covers.
+    Upload { key: String, file: File, bytes: u64, offsets: Option<SegmentOffsets>, pace: UploadPace },
     /// Reads exactly `range`, or the whole object. An object that is too short, or above `bytes_max`, is damaged.
     Get { key: String, range: Option<Range<u64>>, bytes_max: u64 },
     /// Removes objects durably, in order. One that is absent is no error.

@@ -13,7 +13,7 @@ use corelane_core::remote::history::RemoteHistory;
 use corelane_core::remote::log_start::RecordedStart;
 use corelane_core::remote::manifest::Manifest;
 use corelane_core::remote::segment::{RemoteSegment, SegmentChange, SegmentState};
-use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
+use corelane_core::remote::store::{SegmentOffsets, StoreCall, StoreError, StoreFault};
 use corelane_core::remote::tags::Tag;
 
 use super::{Step, StepError, TieredPartition, Tiering, record};
@@ -227,7 +227,7 @@ impl<S: ShardSys> Tiering<S> {
             let pace = Arc::clone(&self.shard.node().upload_pace);
             // Other replicas remove their segments for this copy, so it must have all that they can have.
             let is_shared = !log.is_alone() || matches!(term, Leadership::Theirs(_));
-            let offsets = is_shared.then_some(start..segment.end);
+            let offsets = Some(SegmentOffsets { range: start..segment.end, may_have_gaps: !is_shared });
             let call = StoreCall::Upload { key: keys.log, file, bytes: segment.bytes, offsets, pace };
             let mut upload = pin!(self.tier.call(call));
             loop {

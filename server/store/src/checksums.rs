@@ -1,9 +1,8 @@
 //! Verifies the batches of a segment that passes by in pieces, in constant memory.
 
-use std::ops::Range;
-
 use corelane_core::base::Offset;
 use corelane_core::record::header::{CHECKSUM_START, LENGTH_PREFIX_BYTES, MAGIC_AT};
+use corelane_core::remote::store::SegmentOffsets;
 
 /// The attributes and the last offset delta, which follow the checksum of a batch.
 const DELTA_END_BYTES: usize = 6;
@@ -27,7 +26,7 @@ pub(crate) struct Checksums {
     /// The first bytes after the head.
     delta: Vec<u8>,
     /// The offsets that must still come. Old message formats end that check.
-    offsets: Option<Range<Offset>>,
+    offsets: Option<SegmentOffsets>,
 }
 
 struct Rest {
@@ -43,7 +42,7 @@ enum Sum {
 }
 
 impl Checksums {
-    pub(crate) fn of(offsets: Option<Range<Offset>>) -> Self {
+    pub(crate) fn of(offsets: Option<SegmentOffsets>) -> Self {
         Self { offsets, ..Self::default() }
     }
 
@@ -78,11 +77,20 @@ impl Checksums {
 
     fn count_offsets(&mut self) -> Result<(), Flaw> {
         self.offsets = self.offsets.take().filter(|_| self.head.get(MAGIC_AT) == Some(&2));
-        let Some(offsets) = &mut self.offsets else { return Ok(()) };
-        let base = self.head.first_chunk().map(|bytes| Offset(i64::from_be_bytes(*bytes)));
-        let delta = self.delta.last_chunk().map(|bytes| i32::from_be_bytes(*bytes));
-        let delta = delta.filter(|_| base == Some(offsets.start)).ok_or(Flaw::Lacks(offsets.start))?;
-        offsets.start = Offset(offsets.start.0.saturating_add(i64::from(delta) + 1));
+        let Some(SegmentOffsets { range, may_have_gaps }) = &mut self.offsets else { return Ok(()) };
+        let corrupt = Flaw::Corrupt(self.batch_position);
+        let (Some(base), Some(delta)) = (self.head.first_chunk(), self.delta.last_chunk()) else { return Err(corrupt) };
+        let base = Offset(i64::from_be_bytes(*base));
+        let end = Offset(base.0.saturating_add(i64::from(i32::from_be_bytes(*delta)) + 1));
+        if !*may_have_gaps && base != range.start {
+            return Err(Flaw::Lacks(range.start));
+        }
+        // A batch that was made of a wrapper may begin below the segment's first offset.
+        let is_in_order = (base >= range.start || self.batch_position == 0) && range.start < end && end <= range.end;
+        if *may_have_gaps && !is_in_order {
+            return Err(corrupt);
+        }
+        range.start = end;
         Ok(())
     }
 
@@ -90,7 +98,9 @@ impl Checksums {
     pub(crate) fn finish(&self) -> Result<(), Flaw> {
         match &self.offsets {
             _ if !self.head.is_empty() => Err(Flaw::Corrupt(self.batch_position)),
-            Some(offsets) if offsets.start != offsets.end => Err(Flaw::Lacks(offsets.start)),
+            Some(SegmentOffsets { range, may_have_gaps: false }) if range.start != range.end => {
+                Err(Flaw::Lacks(range.start))
+            }
             _ => Ok(()),
         }
     }

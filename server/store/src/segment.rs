@@ -1,14 +1,12 @@
 //! Reads a local segment for an upload: step by step, at the node's pace, and with its checksums verified.
 
 use std::fs::File;
-use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use corelane_core::base::Offset;
 use corelane_core::limits::STORE_STEP_BYTES;
-use corelane_core::remote::store::{StoreError, StoreFault};
+use corelane_core::remote::store::{SegmentOffsets, StoreError, StoreFault};
 
 use crate::checksums::{Checksums, Flaw};
 use crate::lane::Progress;
@@ -32,7 +30,7 @@ impl Segment {
     pub(crate) fn new(
         file: SegmentFile,
         bytes: u64,
-        offsets: Option<Range<Offset>>,
+        offsets: Option<SegmentOffsets>,
         pace: Pace,
         cancelled: Cancelled,
         pause: fn(),

@@ -12,7 +12,7 @@ use corelane_core::base::{Offset, Timestamp};
 use corelane_core::config::{StoreBackend, StoreConfig};
 use corelane_core::limits::{STORE_STEP_BYTES, STORE_UPLOADS_MAX};
 use corelane_core::record::{BatchBuilder, BatchOptions};
-use corelane_core::remote::store::{StoreCall, StoreError, StoreFault};
+use corelane_core::remote::store::{SegmentOffsets, StoreCall, StoreError, StoreFault};
 use tempfile::TempDir;
 
 use crate::checksums::{Checksums, Flaw};
@@ -155,14 +155,26 @@ fn checksums_cover_each_byte_in_pieces_of_any_size() {
     }
 }
 
+fn verify_offsets(bases: &[i64], may_have_gaps: bool) -> Result<(), Flaw> {
+    let segment: Vec<u8> = bases.iter().flat_map(|base| [&base.to_be_bytes()[..], &batch(5)[8..]].concat()).collect();
+    let mut checksums = Checksums::of(Some(SegmentOffsets { range: Offset(7)..Offset(10), may_have_gaps }));
+    segment.chunks(5).try_for_each(|piece| checksums.update(piece)).and_then(|()| checksums.finish())
+}
+
+#[test]
+fn a_segment_with_gaps_must_have_its_offsets_in_order() {
+    for bases in [&[7, 8, 9][..], &[7, 9], &[8]] {
+        assert_eq!(verify_offsets(bases, true), Ok(()));
+    }
+    let batch_bytes = batch(5).len() as u64;
+    for (bases, number) in [([6, 8, 9], 0), ([7, 72, 9], 1), ([7, 7, 9], 1), ([7, 8, 10], 2)] {
+        assert_eq!(verify_offsets(&bases, true), Err(Flaw::Corrupt(number * batch_bytes)), "{bases:?}");
+    }
+}
+
 #[test]
 fn a_segment_must_have_each_of_its_offsets() {
-    let verify = |bases: &[i64]| {
-        let segment: Vec<u8> =
-            bases.iter().flat_map(|base| [&base.to_be_bytes()[..], &batch(5)[8..]].concat()).collect();
-        let mut checksums = Checksums::of(Some(Offset(7)..Offset(10)));
-        segment.chunks(5).try_for_each(|piece| checksums.update(piece)).and_then(|()| checksums.finish())
-    };
+    let verify = |bases: &[i64]| verify_offsets(bases, false);
     assert_eq!(verify(&[7, 8, 9]), Ok(()));
     assert_eq!(verify(&[7, 9]), Err(Flaw::Lacks(Offset(8))));
     assert_eq!(verify(&[7, 8]), Err(Flaw::Lacks(Offset(9))));

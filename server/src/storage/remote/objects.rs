@@ -194,7 +194,7 @@ impl<S: Sys> RemoteReader<S> {
             lacking.push(Rc::downgrade(self));
             tracing::error!(
                 partition = %self.name, %offset, error = %failure,
-                "remote records cannot be read, and their readers wait; `corelane tiered verify` names the remedy"
+                "remote records cannot be read, and their readers wait; `corelane tiered verify --records` shows the damage"
             );
         }
         self.tier.counters.set(self.key, |state| state.missing = Some(failure.message.clone()));
