@@ -352,3 +352,27 @@ def test_a_start_that_fails_before_it_writes_keeps_the_clean_stop(brokers, broke
     assert (broker.directory / ".kafka_cleanshutdown").exists()
     broker.start()
     assert not (broker.directory / ".kafka_cleanshutdown").exists()
+
+
+def test_a_checkpointed_start_beyond_the_end_deletes_nothing(brokers, broker_kind):
+    broker = with_records(brokers, broker_kind)
+    broker.stop()
+    checkpoint = broker.directory / "log-start-offset-checkpoint"
+    checkpoint.write_text("0\n1\nt 0 100\n")
+    for _ in range(2):
+        assert_only_t_is_offline(broker.start())
+        broker.stop()
+    assert f"gives this log the start 100, but it ends at {BATCHES}" in broker.log_path.read_text()
+
+    # The remedy that the message names.
+    checkpoint.write_text(checkpoint.read_text().replace("t 0 100", "t 0 0"))
+    with Session(broker.start().address) as session:
+        assert len(decode_all(session.fetch("t", 0).records)) == BATCHES
+
+
+def test_a_log_whose_offsets_would_overflow_is_refused(brokers, broker_kind):
+    broker = with_records(brokers, broker_kind)
+    broker.stop()
+    (broker.directory / "t-0" / f"{2**63 - 1:020}.log").touch()
+    assert_only_t_is_offline(broker.start())
+    assert "which no log reaches" in broker.log_path.read_text()

@@ -49,7 +49,7 @@ pub(super) use self::segment_files::{
     SEGMENT_FILES, open_active, path_of, remove_all, remove_segment, remove_segments_durably, staged_path_of, sync_file,
 };
 pub(crate) use self::stall::unless_stalled;
-pub(super) use self::unusable::{corruption_remedy, lost_remote_epochs};
+pub(super) use self::unusable::{corrupt_offsets, corruption_remedy, lost_remote_epochs, start_beyond_end};
 pub(crate) use self::unusable::{is_unusable_log, report_unusable_log, unusable_log};
 use crate::counters::latency::Stages;
 use crate::sys::Sys;

@@ -4,10 +4,11 @@
 //! A refused log is left as it is, and only its partition is offline. The device works, so the data directory does not
 //! count as failed. Reading the log again would give the same result, so that is left to the next start.
 
+use std::fmt::Display;
 use std::io;
 use std::path::Path;
 
-use corelane_core::base::FilePosition;
+use corelane_core::base::{FilePosition, Offset};
 
 /// The error of a log that is refused. The message names the cause and the remedy.
 pub(crate) fn unusable_log(message: impl Into<String>) -> io::Error {
@@ -47,6 +48,24 @@ pub(in crate::storage) fn corruption_remedy(is_tiered: bool, position: FilePosit
         "Stop the broker, and restore the file, or move the partition's directory away if another replica leads it. \
          {last_resort}"
     )
+}
+
+/// The error for a log whose segments, or their names, have offsets that no log can have.
+pub(in crate::storage) fn corrupt_offsets(folder: &Path, finding: impl Display) -> io::Error {
+    unusable_log(format!(
+        "{}: {finding}. Stop the broker, and restore the last segment and its name, or move the partition's directory \
+         away if another replica leads it",
+        folder.display()
+    ))
+}
+
+/// The error for a log whose checkpointed start would delete all its records, here and on its followers.
+pub(in crate::storage) fn start_beyond_end(folder: &Path, start: Offset, end: Offset) -> io::Error {
+    unusable_log(format!(
+        "{}: log-start-offset-checkpoint gives this log the start {start}, but it ends at {end}. Stop the broker, and \
+         correct the partition's line in that file; with 0 the log starts at its first segment",
+        folder.display()
+    ))
 }
 
 /// The error for a partition whose topic has `remote.storage.enable=true`, on a broker with tiered storage off.

@@ -35,11 +35,14 @@ use super::write::writeback::Writeback;
 use super::{LocalLog, LogObserver};
 use crate::counters::latency::Stages;
 use crate::storage::disk::{
-    Checkpoints, Disk, Priority, Reserve, UNFINISHED, ensure_owned, failed_sync, is_device_error, lost_remote_epochs,
-    path_of, sync_file,
+    Checkpoints, Disk, Priority, Reserve, UNFINISHED, corrupt_offsets, ensure_owned, failed_sync, is_device_error,
+    lost_remote_epochs, path_of, start_beyond_end, sync_file,
 };
 use crate::storage::state::{Machine, State};
 use crate::sys::{OpenMode, Sys};
+
+/// No log gets near this end. Beyond it, the offsets of new records could overflow.
+const LOG_END_MAX: Offset = Offset(i64::MAX - (1 << 48));
 
 /// A log to open, and how far its files can be trusted.
 pub(crate) struct OpenOptions<'a> {
@@ -99,13 +102,14 @@ impl<S: Sys> Opening<'_, S> {
         let directory = disk.directory().path.join(&name);
         ensure_owned(sys, disk, topic, key, &directory).await?;
         let mut log = self.recover(&directory).await?;
+        self.check_end(&directory, &log.recovered)?;
         self.restore_start(&directory, &mut log).await?;
         if self.options.settings.is_strict() && log.recovered.durable < log.recovered.log_end {
             // No reader has seen the records that the last run did not sync. They are visible from now on.
             sync_recovered(sys, &directory, &mut log.recovered, std::mem::take(&mut log.unsynced)).await?;
         }
         let RecoveredLog { recovered, active, active_log, snapshots, transaction_indexes, unsynced, .. } = log;
-        let machine = self.machine(&name, recovered)?;
+        let machine = self.machine(&name, recovered).map_err(|error| corrupt_offsets(&directory, error))?;
         let leader_epoch_file = LeaderEpochFile::new(log.epochs_in_file);
         let write_epochs = || leader_epoch_file.update(sys, &directory, machine.borrow().epochs().clone());
         Reserve::beside(sys, &directory, Priority::of(key)).write(write_epochs).await?;
@@ -154,6 +158,25 @@ impl<S: Sys> Opening<'_, S> {
         // reported.
         remove_tokens(sys, directory, &log.tokens).await?;
         Ok(log)
+    }
+
+    /// Compares the log's end with what no checksum covers: the offsets of its batches, and its checkpointed start.
+    fn check_end(&self, directory: &Path, recovered: &Recovered) -> io::Result<()> {
+        let OpenOptions { topic, key, checkpoints, .. } = *self.options;
+        let end = recovered.log_end;
+        if end > LOG_END_MAX {
+            return Err(corrupt_offsets(directory, format_args!("the log ends at offset {end}, which no log reaches")));
+        }
+        let start = checkpoints.log_start(topic, key.index);
+        if recovered.log_start < end && end < start {
+            // A crash can lose records that were deleted already. A clean stop has synced the log up to its start.
+            if checkpoints.previous == PreviousRun::Stopped && checkpoints.recovery_point(topic, key.index) < start {
+                return Err(start_beyond_end(directory, start, end));
+            }
+            tracing::warn!(directory = %directory.display(), %start, %end,
+                "a log ends before its checkpointed start, so all its records count as deleted");
+        }
+        Ok(())
     }
 
     /// Settles the log's start, which the segments alone do not show, and the epochs and producers that depend on it.
