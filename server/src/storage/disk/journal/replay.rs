@@ -96,7 +96,8 @@ async fn replay_segment<S: Sys>(sys: &S, root: &Path, journal: &Bytes, entries: 
     let folder = root.join(folder);
     if is_missing(sys, folder.join(PARTITION_METADATA)).await {
         tracing::warn!(folder = %folder.display(),
-            "the journal has records of a log that is gone; if it was moved by hand, it may lack them");
+            "the journal has records of a log that is gone, as is usual after a deletion or a move by the broker; \
+             a log that was moved by hand may lack them");
     }
     let opened = async {
         sys.open(folder.join(token.file().name()), OpenMode::Read).await?;
