@@ -29,14 +29,9 @@ pub fn decode_text(bytes: &[u8]) -> Result<String, UnmarkedUtf16> {
 /// As there.
 pub fn decode_unicode(bytes: &[u8]) -> Result<Option<String>, UnmarkedUtf16> {
     UnmarkedUtf16::check(bytes)?;
-    // The decoder of `encoding_rs` would link the tables of all legacy encodings.
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        // Half a code unit at the end becomes U+FFFD, like any other damage.
-        String::from_utf16_lossy(&Vec::from_iter(bytes.chunks(2).map(|pair| pair.try_into().map_or(0xfffd, unit))))
-    };
     Ok(match bytes {
-        [0xff, 0xfe, rest @ ..] => Some(utf16(rest, u16::from_le_bytes)),
-        [0xfe, 0xff, rest @ ..] => Some(utf16(rest, u16::from_be_bytes)),
+        [0xff, 0xfe, rest @ ..] => Some(String::from_utf16le_lossy(rest)),
+        [0xfe, 0xff, rest @ ..] => Some(String::from_utf16be_lossy(rest)),
         _ => str::from_utf8(without_utf8_mark(bytes)).ok().map(str::to_owned),
     })
 }

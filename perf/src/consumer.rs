@@ -279,7 +279,7 @@ fn take(
     let mut next = None;
     // Reserves the records first, so that two consumers never both count the last ones.
     let count = batch.records().count() as u64;
-    let taken = shared.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| Some(left.saturating_sub(count)));
+    let taken = shared.left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| Some(left.saturating_sub(count)));
     let wanted = taken.unwrap_or_else(|left| left).min(count);
     for (offset, _, record) in batch.records().take(usize::try_from(wanted).unwrap_or(usize::MAX)) {
         let value = record.value.unwrap_or_default();

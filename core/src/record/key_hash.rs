@@ -6,14 +6,12 @@ pub fn murmur2(key: &[u8]) -> u32 {
     const SEED: u32 = 0x9747_b28c;
     const M: u32 = 0x5bd1_e995;
     let mut hash = SEED ^ u32::try_from(key.len()).unwrap_or(u32::MAX);
-    let mut words = key.chunks_exact(4);
-    for word in &mut words {
-        let mut k = word.iter().rev().fold(0, |k, &byte| (k << 8) | u32::from(byte));
-        k = k.wrapping_mul(M);
+    let (words, tail) = key.as_chunks();
+    for word in words {
+        let mut k = u32::from_le_bytes(*word).wrapping_mul(M);
         k ^= k >> 24;
         hash = hash.wrapping_mul(M) ^ k.wrapping_mul(M);
     }
-    let tail = words.remainder();
     if !tail.is_empty() {
         hash ^= tail.iter().rev().fold(0, |k, &byte| (k << 8) | u32::from(byte));
         hash = hash.wrapping_mul(M);

@@ -52,7 +52,7 @@ pub fn committed_among(
     let is_committed = |OpenTransaction { producer, start }: OpenTransaction| {
         let spans_end = |it: Offset| it <= start;
         if producers.iter().any(|(id, entry)| id == producer && entry.transaction_start.is_some_and(spans_end)) {
-            indexes.later_commits.chunks_exact(size_of::<i64>()).any(|id| id == producer.0.to_be_bytes())
+            indexes.later_commits.as_chunks().0.contains(&producer.0.to_be_bytes())
         } else {
             !parse(index).any(|it| it.producer == producer && it.concerns(start, start.plus(1)))
         }

@@ -41,7 +41,7 @@ impl Throttle {
         let cost_ns = u64::try_from(cost_ns).unwrap_or(u64::MAX);
         let add = |paid_at: u64| Some(paid_at.max(now.0).saturating_add(cost_ns).min(now.plus_ms(WINDOW_MS).0));
         // The closure always gives a value, so this cannot fail.
-        let _ = self.paid_at_ns.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+        let _ = self.paid_at_ns.try_update(Ordering::Relaxed, Ordering::Relaxed, add);
     }
 
     /// Until when nothing more may be copied; `None` if something may be now.

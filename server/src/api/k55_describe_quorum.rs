@@ -23,7 +23,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let shard = &services.shard;
     let with_nodes = request.version >= VERSION_WITH_NODES;
     if let Err(error_code) = services.security.access(request).cluster(Operation::DESCRIBE) {
-        let error_message = Some(words(error_code).into()).filter(|_| with_nodes);
+        let error_message = with_nodes.then(|| words(error_code).into());
         return request.respond(&DescribeQuorumResponse { error_code, error_message, ..Default::default() });
     }
     let mut response = shard.call(shard.sys.control(), DescribeQuorum(body, request.version)).await;

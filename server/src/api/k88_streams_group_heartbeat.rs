@@ -62,6 +62,7 @@ pub(super) fn check_enabled(catalog: &Catalog) -> Result<(), ApiError> {
     Err(ApiError::new(ErrorCode::UNSUPPORTED_VERSION, format!("Streams groups are not enabled; {remedy}.")))
 }
 
+#[expect(clippy::result_large_err, reason = "the request is about as large as the answer")]
 async fn checked<S: ShardSys>(
     services: &Services<S>,
     request: &Request,

@@ -144,6 +144,6 @@ fn hex(bytes: &[u8]) -> String {
 #[must_use]
 pub fn from_hex(text: &str) -> Vec<u8> {
     let digit = |digit: u8| char::from(digit).to_digit(16).expect("a hexadecimal digit");
-    let byte = |pair: &[u8]| u8::try_from(digit(pair[0]) << 4 | digit(pair[1])).expect("two digits");
-    text.as_bytes().chunks_exact(2).map(byte).collect()
+    let byte = |pair: &[u8; 2]| u8::try_from(digit(pair[0]) << 4 | digit(pair[1])).expect("two digits");
+    text.as_bytes().as_chunks().0.iter().map(byte).collect()
 }

@@ -123,7 +123,6 @@ enum Command {
 }
 
 /// Runs the command that the arguments of the process name. `--version` prints `version`.
-#[must_use]
 pub fn run(version: &'static str) -> ExitCode {
     if let Err(error) = apply_kerberos_file() {
         return exit_code(Err(error.into()), "corelane");

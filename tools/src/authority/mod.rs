@@ -92,7 +92,7 @@ fn with_loopback(hosts: &[String]) -> Vec<String> {
 }
 
 fn params(name: &str, hosts: &[String], days: u32) -> Result<CertificateParams, Failure> {
-    let today = Timestamp::now().to_zoned(TimeZone::UTC).date();
+    let today = Timestamp::now().to_zoned_datetime(TimeZone::UTC).date();
     let moment = |date: Date| date_time_ymd(date.year().into(), date.month().unsigned_abs(), date.day().unsigned_abs());
     let of_date = |error: jiff::Error| Failure::new(format!("--days: {error}"));
     let mut params = CertificateParams::new(with_loopback(hosts)).map_err(unsigned)?;

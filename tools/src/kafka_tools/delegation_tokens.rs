@@ -193,7 +193,8 @@ fn check(code: ErrorCode) -> Result<(), Failure> {
 
 /// A time beyond the year 9999 stays a number.
 fn local_time(ms: i64) -> String {
-    let format = |time: jiff::Timestamp| time.to_zoned(TimeZone::system()).strftime("%Y-%m-%dT%H:%M").to_string();
+    let format =
+        |time: jiff::Timestamp| time.to_zoned_datetime(TimeZone::system()).strftime("%Y-%m-%dT%H:%M").to_string();
     jiff::Timestamp::from_millisecond(ms).map_or_else(|_| ms.to_string(), format)
 }
 

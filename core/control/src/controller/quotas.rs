@@ -84,7 +84,7 @@ fn changes(quotas: &ClientQuotas, entry: &EntryData) -> Result<Vec<MetadataRecor
         if !keys.insert(key) {
             return Err(QuotaError::DuplicateKey(key.clone()));
         }
-        let value = Some(*value).filter(|_| !remove);
+        let value = (!remove).then_some(*value);
         if let Some(value) = value {
             check_value(&entity, key, value)?;
         }

@@ -175,7 +175,7 @@ impl Patterns {
     /// The ACLs of every prefix of a name, the longest first.
     pub(super) fn prefixes<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a OfPattern> {
         // Every prefix that is still to be found is also a prefix of `rest`.
-        let mut rest = Some(name).filter(|_| self.prefixed.len() > 0);
+        let mut rest = (self.prefixed.len() > 0).then_some(name);
         std::iter::from_fn(move || {
             loop {
                 let up_to = (Bound::Unbounded, Bound::Included(rest?));

@@ -60,7 +60,7 @@ impl Part {
     /// Takes `bytes` if they fit, and says whether they did.
     fn take(&self, bytes: usize) -> bool {
         let with = |held: usize| held.checked_add(bytes).filter(|sum| *sum <= self.bytes_max);
-        self.bytes_held.fetch_update(Relaxed, Relaxed, with).is_ok()
+        self.bytes_held.try_update(Relaxed, Relaxed, with).is_ok()
     }
 }
 

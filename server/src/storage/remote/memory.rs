@@ -50,7 +50,7 @@ impl NodeDownloads {
     /// Takes `bytes` from the node's overdraft. A single loan may exceed `bytes_max` if there is no other.
     fn borrow(&self, bytes: u64, bytes_max: u64) -> bool {
         let add = |lent: u64| (lent == 0 || lent + bytes <= bytes_max).then_some(lent + bytes);
-        let is_given = self.borrowed_bytes.fetch_update(Relaxed, Relaxed, add).is_ok();
+        let is_given = self.borrowed_bytes.try_update(Relaxed, Relaxed, add).is_ok();
         self.is_overdraft_wanted.store(!is_given, Relaxed);
         is_given
     }
@@ -101,7 +101,7 @@ impl Memory {
     pub(super) fn borrow_ahead(self: &Rc<Self>, bytes: u64) -> Option<Reservation> {
         let add = |lent: u64| Some(lent + bytes).filter(|lent| *lent <= self.size.ahead_loan_bytes());
         let node = self.node.borrow();
-        let is_given = !self.is_overdraft_wanted() && node.borrowed_bytes.fetch_update(Relaxed, Relaxed, add).is_ok();
+        let is_given = !self.is_overdraft_wanted() && node.borrowed_bytes.try_update(Relaxed, Relaxed, add).is_ok();
         is_given.then(|| self.take(0, bytes))
     }
 

@@ -13,7 +13,7 @@ use corelane_perf::consumer::{self, Consumed, ConsumerLoad, Read};
 use corelane_perf::report::wall_clock;
 use corelane_perf::run_file::{Run, Settings};
 use corelane_perf::slo::Measured;
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use serde::Serialize;
 
 use super::date_format::DateFormat;
@@ -303,9 +303,9 @@ fn columns(total: &Consumed, window: &Consumed, seconds: f64) -> String {
 }
 
 /// A time in the machine's own zone.
-fn zoned(at: Timestamp) -> Zoned {
+fn zoned(at: Timestamp) -> ZonedDateTime {
     let at = jiff::Timestamp::from_millisecond(at.0).unwrap_or_default();
-    Zoned::new(at, jiff::tz::TimeZone::system())
+    ZonedDateTime::new(at, jiff::tz::TimeZone::system())
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DateFormat(Vec<Part>);
@@ -71,7 +71,7 @@ impl FromStr for DateFormat {
 }
 
 impl DateFormat {
-    pub(super) fn write(&self, at: &Zoned) -> String {
+    pub(super) fn write(&self, at: &ZonedDateTime) -> String {
         let part = |part: &Part| match part {
             Part::Text(text) => text.clone(),
             Part::Field('y', 2) => format!("{:02}", at.year().rem_euclid(100)),
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn times_are_written_as_java_writes_them() {
-        let at: Zoned = "2026-03-04T05:06:07.089[UTC]".parse().unwrap();
+        let at: ZonedDateTime = "2026-03-04T05:06:07.089[UTC]".parse().unwrap();
         let write = |format: &str| format.parse::<DateFormat>().unwrap().write(&at);
         assert_eq!(write("yyyy-MM-dd HH:mm:ss:SSS"), "2026-03-04 05:06:07:089");
         assert_eq!(write("d.M.yy H:m"), "4.3.26 5:6");

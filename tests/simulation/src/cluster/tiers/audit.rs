@@ -283,7 +283,8 @@ fn foreign_member(manifest: &[u8]) -> Option<&str> {
 /// A snapshot must know the last batch of each idempotent producer of the segment, and none behind it.
 fn wrong_in_snapshot(snapshot: &[u8], segment: &ReplicaLog, deleted_below: i64) -> Option<String> {
     let number = |entry: &[u8], at: usize| i64::from_be_bytes(entry[at..at + 8].try_into().expect("has eight bytes"));
-    let entries = snapshot.get(SNAPSHOT_HEADER_BYTES..).unwrap_or_default().chunks_exact(SNAPSHOT_ENTRY_BYTES);
+    let entries =
+        snapshot.get(SNAPSHOT_HEADER_BYTES..).unwrap_or_default().as_chunks::<SNAPSHOT_ENTRY_BYTES>().0.iter();
     let known: BTreeMap<i64, i64> = entries.map(|it| (number(it, 0), number(it, LAST_OFFSET_POSITION))).collect();
     if let Some(offset) = known.values().find(|offset| **offset >= logs::end(segment)) {
         return Some(format!("knows of offset {offset}"));

@@ -95,7 +95,7 @@ impl RunArguments {
                     .try_for_each(|(name, value)| line(escaped(&format!("{name}: {value}")))),
             };
         }
-        let dated = || jiff::Zoned::now().strftime("corelane-perf-%Y%m%d-%H%M%S.html").to_string().into();
+        let dated = || jiff::ZonedDateTime::now().strftime("corelane-perf-%Y%m%d-%H%M%S.html").to_string().into();
         let html = self.html.clone().or_else(|| self.targets.has_two().then(dated));
         html.as_deref().map(check_writable).transpose()?;
         let targets = self.targets.connect(&settings)?;
