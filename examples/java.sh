@@ -13,10 +13,10 @@ if [ $# -gt 1 ] || [[ ! "$BOOTSTRAP_SERVER" =~ ^[^,/]+:[0-9]+$ ]]; then
 fi
 
 for tool in java javac mvn; do
-    command -v "$tool" >/dev/null || fail "$tool is missing. On Debian: apt-get install default-jdk-headless maven"
+    command -v "$tool" >/dev/null || fail "$tool is missing. Install a JDK of Java 25 or later, and Maven"
 done
-[[ "$(java -version 2>&1)" =~ version\ \"([0-9]+) ]] && [ "${BASH_REMATCH[1]}" -ge 17 ] ||
-    fail "the example needs Java 17 or later. \`java -version\` shows yours"
+[[ "$(java -version 2>&1)" =~ version\ \"([0-9]+) ]] && [ "${BASH_REMATCH[1]}" -ge 25 ] ||
+    fail "the example needs Java 25 or later. \`java -version\` shows yours"
 
 # Kafka's clients would retry for a minute.
 host="${BOOTSTRAP_SERVER%:*}"

@@ -21,6 +21,7 @@ jobs:
         with:
           persist-credentials: false
       - run: .ci/prepare
+      - uses: ./.github/actions/languages
       - run: .ci/run
       - uses: actions/upload-artifact@v6
         if: always()
@@ -45,4 +46,5 @@ jobs:
         with:
           persist-credentials: false
       - run: .ci/prepare ${{ matrix.rust }}
+      - uses: ./.github/actions/languages
       - run: tests/run

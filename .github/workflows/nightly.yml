@@ -38,12 +38,8 @@ jobs:
           # Some tests build the last release from its commit.
           fetch-depth: 0
       - run: .ci/prepare
-      # Kubernetes and Helm come from conda-forge.
-      - uses: mamba-org/setup-micromamba@v2
-        if: matrix.part == 'containers'
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
+      # It also installs micromamba, by which the part `containers` gets Kubernetes and Helm.
+      - uses: ./.github/actions/languages
       - run: tests/run --full ${{ matrix.part }}
       - uses: actions/upload-artifact@v6
         if: always()

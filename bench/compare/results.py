@@ -11,14 +11,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import brokers
 import machine
 
 from harness.paths import WORK
 
-T = TypeVar("T")
 Figures = dict[str, float]
 ROUNDS = 5
 
@@ -37,7 +36,7 @@ def new_parser(
     return parser
 
 
-def turns(subjects: Sequence[T], rounds: int) -> Iterator[T]:
+def turns[T](subjects: Sequence[T], rounds: int) -> Iterator[T]:
     """Each round begins with another subject, because the first one finds a rested device."""
     for first in range(rounds):
         yield from (subjects[(first + index) % len(subjects)] for index in range(len(subjects)))

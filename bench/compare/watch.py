@@ -8,13 +8,12 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import machine
 import process
 from brokers import BROKER_CORE, LOAD_CORE
 
-T = TypeVar("T")
 Sample = dict[str, float]
 # These count seconds, so their slope is a share of a core.
 CLOCKS = ("broker", "compilers", "broker_core", "load_core", "steal")
@@ -25,7 +24,7 @@ COMPILING = "Java was still compiling"
 
 
 @contextmanager
-def repeated(action: Callable[[], T], pause_seconds: float) -> Iterator[list[T]]:
+def repeated[T](action: Callable[[], T], pause_seconds: float) -> Iterator[list[T]]:
     """Collects the results of `action` from another thread while the block runs."""
     results: list[T] = []
     stop = threading.Event()

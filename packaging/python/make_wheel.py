@@ -20,7 +20,7 @@ License: Apache-2.0; the licence files name those of the linked libraries
 {licence_files}
 Classifier: Framework :: Pytest
 Classifier: Operating System :: POSIX :: Linux
-Requires-Python: >=3.9
+Requires-Python: >=3.14
 """
 WHEEL = """\
 Wheel-Version: 1.0

@@ -44,7 +44,7 @@ class Tab:
     def open(self, path: str, **query: object) -> None:
         self.page.goto(f"{path}?{urlencode(query)}" if query else path)
 
-    def log_in(self, user: str = "admin", password: str = PASSWORD) -> "Tab":
+    def log_in(self, user: str = "admin", password: str = PASSWORD) -> Tab:
         self.open("/login", next="/topics")
         self.submit("Log in", user=user, password=password)
         return self

@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from random import Random
 from types import SimpleNamespace
-from typing import Any, TypeVar
+from typing import Any
 from uuid import UUID
 
 from controller.model import Model
@@ -12,7 +12,6 @@ from controller.model import Model
 BROKERS = range(1, 11)
 UNKNOWN_BROKER = 77
 UNKNOWN_ID = UUID(int=1 << 100)
-Item = TypeVar("Item")
 Fields = dict[str, Any]
 
 
@@ -30,10 +29,10 @@ class Draws:
     def chance(self, probability: float) -> bool:
         return self.random.random() < probability
 
-    def one(self, *items: Item) -> Item:
+    def one[Item](self, *items: Item) -> Item:
         return self.random.choice(items)
 
-    def some(self, items: Sequence[Item], most: int) -> list[Item]:
+    def some[Item](self, items: Sequence[Item], most: int) -> list[Item]:
         """At least one, if there is any."""
         return self.random.sample(items, min(len(items), self.random.randint(1, most)))
 

@@ -30,10 +30,10 @@ class Calls(NamedTuple):
     allocations: float
     clock_readings: float
 
-    def minus(self, other: "Calls", divisor: int = 1) -> "Calls":
+    def minus(self, other: Calls, divisor: int = 1) -> Calls:
         return Calls(*((mine - its) / divisor for mine, its in zip(self, other, strict=True)))
 
-    def is_within(self, limits: "Calls") -> bool:
+    def is_within(self, limits: Calls) -> bool:
         return max(self.minus(limits)) <= 0
 
 
@@ -176,7 +176,8 @@ class Load:
         return [meter.calls().minus(earlier) for meter, earlier in zip(self.meters, before, strict=True)]
 
     def sample(self) -> list[Calls]:
-        self.least = [Calls(*map(min, old, new)) for old, new in zip(self.least, self.step(), strict=True)]
+        pairs = zip(self.least, self.step(), strict=True)
+        self.least = [Calls(*map(min, old, new, strict=True)) for old, new in pairs]
         return self.least
 
 

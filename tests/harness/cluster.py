@@ -98,13 +98,13 @@ class Cluster:
 
     # --- Life and death --------------------------------------------------------------------------------------------
 
-    def __enter__(self) -> "Self":
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.end()
 
-    def start(self) -> "Cluster":
+    def start(self) -> Cluster:
         self.start_controller()
         for broker in self.brokers.values():
             broker.format(self.id, self.toolbox)

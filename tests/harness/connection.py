@@ -3,14 +3,10 @@
 import socket
 import struct
 from types import SimpleNamespace
-from typing import TYPE_CHECKING
+from typing import Self
 
 from harness.messages import APIS, Api
 from harness.wire import Reader, Writer, read_fields, write_fields
-
-if TYPE_CHECKING:
-    # The smoke tests also run on Python 3.10, which lacks it.
-    from typing import Self
 
 # A wait that outlasts the timeout of a connection. A request with it fails its test unless something else ends the wait.
 FOR_EVER_MS = 600_000

@@ -81,7 +81,7 @@ class Container:
 
     def __init__(
         self, image: Image, name: str = "container", hosts: dict[str, str] | None = None,
-        neighbour: "Container | None" = None, is_bridged: bool = False,
+        neighbour: Container | None = None, is_bridged: bool = False,
     ):
         self.image = image
         self.folder = Path(tempfile.mkdtemp(prefix="corelane-container-"))
@@ -115,7 +115,7 @@ class Container:
         if is_bridged:
             self._join_bridge(addresses[name], neighbour)
 
-    def _join_bridge(self, address: str, owner: "Container | None") -> None:
+    def _join_bridge(self, address: str, owner: Container | None) -> None:
         """The first container has the bridge, and each other one a veth pair to it."""
         if owner is None:
             device = "bridge"

@@ -51,7 +51,7 @@ class Machine(Broker):
     def founding_flags(self) -> list[str]:
         return ["--cluster", self.host, "--port", str(self.port)]
 
-    def joining_flags(self, member: "Machine") -> list[str]:
+    def joining_flags(self, member: Machine) -> list[str]:
         own = ["--host", self.host, "--port", str(self.port)]
         return ["--join", member.controller_address, "--join-file", str(member.join_file), *own]
 
@@ -59,11 +59,11 @@ class Machine(Broker):
         self.flags = self.founding_flags()
         self.start()
 
-    def spawn_join(self, member: "Machine") -> None:
+    def spawn_join(self, member: Machine) -> None:
         self.flags, self.join_file = self.joining_flags(member), member.join_file
         self.spawn()
 
-    def join(self, member: "Machine") -> None:
+    def join(self, member: Machine) -> None:
         self.spawn_join(member)
         self.wait_until_ready()
 
@@ -106,7 +106,7 @@ class Machines(contextlib.AbstractContextManager["Machines"]):
         self.directory = directory
         self.all: list[Machine] = []
 
-    def __enter__(self) -> "Machines":
+    def __enter__(self) -> Machines:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -13,7 +13,7 @@ class Buffer(ctypes.Structure):
     _fields_ = (("length", c_size_t), ("value", ctypes.POINTER(ctypes.c_char)))
 
     @classmethod
-    def of(cls, data: bytes) -> "Buffer":
+    def of(cls, data: bytes) -> Buffer:
         return cls(len(data), ctypes.create_string_buffer(data))
 
     def data(self) -> bytes:

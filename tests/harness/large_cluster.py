@@ -84,7 +84,7 @@ class LargeCluster(FormedCluster):
         self.old_log = SparseLog(segments=10, segment_batches=5, value_bytes=16_000)
         self.end_offset = self.old_log.end_offset + PARTITION_PRODUCERS
 
-    def generate(self) -> "LargeCluster":
+    def generate(self) -> LargeCluster:
         """The nodes create the topics. The records are written into their files while they are stopped."""
         with Connection(self.running()[0].address, STEP_SECONDS_MAX) as connection:
             until("groups are served", lambda: not connection.call("FindCoordinator", 3, key="group").error)

@@ -153,7 +153,7 @@ class Controller(Node):
     def wait_until_ready(self) -> None:
         until("the controller is active", self.is_active, READY_SECONDS_MAX)
 
-    def succeed(self, before: "Controller") -> None:
+    def succeed(self, before: Controller) -> None:
         """Takes over the addresses of one that has stopped."""
         self.port, self.quorum = before.port, before.quorum
         self.settings |= {name: before.settings[name] for name in ("listeners", "advertised.listeners", *self.quorum)}
@@ -204,7 +204,7 @@ class ClusterBroker(Node):
         self.data_directories.append(disk.outside(disk.mount_point / "data"))
         self.before = [*disk.inside, *self.before]
 
-    def succeed(self, before: "ClusterBroker") -> None:
+    def succeed(self, before: ClusterBroker) -> None:
         """Takes over the place of one that has stopped: its addresses, with its settings."""
         self.port, self.settings = before.port, before.settings
 

@@ -44,7 +44,7 @@ class DirectoryStore:
         self.root = root
         root.mkdir(parents=True, exist_ok=True)
 
-    def __enter__(self) -> "DirectoryStore":
+    def __enter__(self) -> DirectoryStore:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -65,7 +65,7 @@ class DirectoryStore:
 class S3Mock(S3Server):
     """Serves from the moment that it is made. `S3Server` has the faults and the counters."""
 
-    def __enter__(self) -> "S3Mock":
+    def __enter__(self) -> S3Mock:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -99,7 +99,7 @@ class Seaweed:
         self._ports = {part: free_port() for part in ("master", "volume", "filer", "s3")}
         self.port = self._ports["s3"]
 
-    def __enter__(self) -> "Seaweed":
+    def __enter__(self) -> Seaweed:
         self._network = Network()
         self._process: subprocess.Popen[bytes] | None = None
         try:

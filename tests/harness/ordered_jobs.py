@@ -76,7 +76,7 @@ class OrderedJobs(ExitStack):
             self.produced[key] += jobs_per_key
         assert self._producer.flush(CHANGE_SECONDS_MAX) == 0
 
-    def start_worker(self, client: JsonLines) -> "Worker":
+    def start_worker(self, client: JsonLines) -> Worker:
         """The worker needs the client's process for itself."""
         self._workers.append(worker := Worker(self, client))
         self.callback(worker.stop)

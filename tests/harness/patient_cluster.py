@@ -20,7 +20,7 @@ class PatientCluster(Cluster):
         super().__init__(directory, ["corelane"] * 4, toolbox, controller=controller, settings=PATIENT)
         self.controller.settings["broker.session.timeout.ms"] = HOUR_MS
 
-    def start(self) -> "PatientCluster":
+    def start(self) -> PatientCluster:
         super().start()
         self.create_topic("__transaction_state", *TRANSACTION_REPLICAS, cleanup_policy="compact")
         self.create_topic("__consumer_offsets", GROUP_REPLICAS, cleanup_policy="compact")

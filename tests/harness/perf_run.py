@@ -67,18 +67,18 @@ class Run:
     def output(self) -> str:
         return self._output.read_text()
 
-    def await_text(self, text: str, count: int = 1) -> "Run":
+    def await_text(self, text: str, count: int = 1) -> Run:
         until(f"it prints {text!r}", lambda: self.errors.count(text) >= count or not self._reader.is_alive())
         assert self.errors.count(text) >= count, self.errors
         return self
 
-    def finish(self, status: int = 0) -> "Run":
+    def finish(self, status: int = 0) -> Run:
         self.process.wait(RUN_SECONDS_MAX)
         self._reader.join()
         assert self.process.returncode == status, self.errors
         return self
 
-    def interrupt(self, number: int = signal.SIGINT) -> "Run":
+    def interrupt(self, number: int = signal.SIGINT) -> Run:
         self.process.send_signal(number)
         assert "interrupted" in self.finish(1).errors, self.errors
         return self

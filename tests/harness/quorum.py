@@ -138,7 +138,7 @@ class QuorumCluster(Cluster):
 
     # --- Life and death --------------------------------------------------------------------------------------------
 
-    def start(self) -> "QuorumCluster":
+    def start(self) -> QuorumCluster:
         for node in self.nodes.values():
             node.format(self.id, self.toolbox)
         self.start_nodes(*self.nodes)

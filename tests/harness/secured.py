@@ -57,7 +57,7 @@ class Security:
         keys.write_bytes(provider.document())
         return token.read_text(), token, keys
 
-    def with_password(self, password: str) -> "Security":
+    def with_password(self, password: str) -> Security:
         """The same for a client that has another password."""
         other = replace(self, password=password)
         other.__dict__["files"] = self.files

@@ -49,12 +49,12 @@ class StreamsGroup:
         self.session, self.name, self.topology = session, name, topology(*subtopologies)
         until_ready(lambda: session.call("FindCoordinator", 3, key=name))
 
-    def join(self, name: str, **fields: object) -> "StreamsMember":
+    def join(self, name: str, **fields: object) -> StreamsMember:
         member = StreamsMember(self, name, fields)
         member.beat()
         return member
 
-    def settle(self, *members: "StreamsMember") -> None:
+    def settle(self, *members: StreamsMember) -> None:
         """Sends heartbeats until the group is stable."""
         until(f"{self.name} is stable", lambda: [it.beat() for it in members] and self.describe().state == "Stable")
 

@@ -150,7 +150,7 @@ class VotingCluster(Cluster):
 
     # --- Life and death --------------------------------------------------------------------------------------------
 
-    def start(self) -> "VotingCluster":
+    def start(self) -> VotingCluster:
         """Formats all nodes, and starts them."""
         initial = ",".join(f"{voter}@{at}:{random_id()}" for voter, at in self._controller_addresses.items())
         for number, node in self.nodes.items():

@@ -2,21 +2,19 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 # The machine may be busy with something else.
 CHANGE_SECONDS_MAX = 60
 POLL_SECONDS_MIN = 0.005
 POLL_SECONDS_MAX = 0.1
 
-Found = TypeVar("Found")
 
 
 class NotYet(Exception):
     """Why something that is awaited is not there."""
 
 
-def until(what: str, look: Callable[[], Found | None], seconds: float = CHANGE_SECONDS_MAX) -> Found:
+def until[Found](what: str, look: Callable[[], Found | None], seconds: float = CHANGE_SECONDS_MAX) -> Found:
     """Returns the first true result of `look`. A broker that cannot be reached for a moment is asked again."""
     deadline = time.monotonic() + seconds
     pause = POLL_SECONDS_MIN

@@ -15,7 +15,7 @@ JAAS = "listener.name.external.gssapi.sasl.jaas.config"
 Done = subprocess.CompletedProcess[str]
 
 
-def prepare(broker: Broker, kdc: Kdc, **variables: object) -> "Kerberized":
+def prepare(broker: Broker, kdc: Kdc, **variables: object) -> Kerberized:
     """Gives a broker the listener before its start. GSSAPI is the default mechanism."""
     port = free_port()
     login = {JAAS: kdc.login(BROKER), "sasl.kerberos.service.name": "kafka"}
@@ -30,7 +30,7 @@ class Kerberized:
     kdc: Kdc
     address: str
 
-    def start(self) -> "Kerberized":
+    def start(self) -> Kerberized:
         self.broker.start()
         return self
 

@@ -93,7 +93,7 @@ class Load:
         assert self._producer.flush(SECONDS) == 0
         del self._producer
 
-    def __enter__(self) -> "Load":
+    def __enter__(self) -> Load:
         self._thread.start()
         return self
 

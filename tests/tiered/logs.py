@@ -75,13 +75,13 @@ class Log:
     partition: int = 0
 
     @classmethod
-    def create(cls, broker: Broker, topic: str, partitions: int = 1, **configs: Any) -> "Log":
+    def create(cls, broker: Broker, topic: str, partitions: int = 1, **configs: Any) -> Log:
         """Creates a tiered topic with one replica. `configs` are named with `_` for `.`, and `None` omits one."""
         wanted = TIERED_TOPIC | {name.replace("_", "."): value for name, value in configs.items()}
         create_topic(broker, topic, partitions, **{name: value for name, value in wanted.items() if value is not None})
         return cls(broker, topic)
 
-    def at(self, partition: int) -> "Log":
+    def at(self, partition: int) -> Log:
         return replace(self, partition=partition)
 
     def alter(self, **configs: object) -> None:

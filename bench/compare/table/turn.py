@@ -59,7 +59,7 @@ class Load:
         _, duplicates = self.driver.answer().split()
         assert duplicates == "0", f"{duplicates} records arrived twice"
 
-    def latencies_us(self) -> "array[int]":
+    def latencies_us(self) -> array[int]:
         return array("i", self.output.read_bytes())
 
     def result(self) -> tuple[Figures, list[str]]:

@@ -1,7 +1,5 @@
 """A broker as a child process, with a temporary directory and free ports."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The fixtures `corelane` and `fresh_corelane`. pytest finds them through the wheel's entry point."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator, Mapping
 from typing import Any
 
@@ -49,7 +47,7 @@ def pytest_runtest_call(item: pytest.Item) -> None:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any]:
     """Adds the broker's log to the report of a failed test."""
     report = (yield).get_result()
     if report.failed:
