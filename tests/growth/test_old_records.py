@@ -4,6 +4,7 @@ import errno
 import os
 import resource
 import subprocess
+import time
 from contextlib import ExitStack
 
 import pytest
@@ -34,6 +35,8 @@ def evict(producer: Producer) -> None:
         with path.open("rb") as file:
             os.fdatasync(file)
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        # A file that is being written stays in the page cache.
+        os.utime(path, (time.time() - 60,) * 2)
 
 
 def fill(meter: Meter) -> Producer:

@@ -25,6 +25,8 @@ DEVICE_RATE = "the device's direct reads, MB/s"
 CPU = "CPU for a MB, µs"
 SHARE = "share of the device's rate"
 CLIENTS = 4
+# Corelane reads a segment through the page cache while it is being written.
+OLD_SECONDS = 2
 CATCH_UP_SECONDS_MAX = 600
 FOLLOWER_LOOK_SECONDS = 0.02
 
@@ -100,6 +102,7 @@ def produce_then_consume(client: Client) -> Figures:
 def replay(client: Client) -> Figures:
     client.produce(client.options.mb)
     os.sync()
+    time.sleep(OLD_SECONDS)
     segments = list(client.cluster.directory.glob(f"*/{client.load.topic}-*/*.log"))
     machine.forget_files(segments)
     if not client.options.warm_pages:

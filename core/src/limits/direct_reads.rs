@@ -13,6 +13,8 @@ pub const ANNOUNCED_RANGE_BYTES_MAX: u32 = 1024 * 1024;
 /// A chunk is freed if no reader uses it for this long.
 pub const CHUNK_UNUSED_MS_MAX: u64 = 5_000;
 
+/// A file is read directly only if nothing was written to it for this long.
+pub const DIRECT_READ_QUIET_MS_MIN: i64 = 2_000;
 /// Records are read ahead for a reader that comes back within this time.
 pub const QUICK_READER_MS_MAX: u64 = 250;
 /// Readers of a file that come within this time count as simultaneous.

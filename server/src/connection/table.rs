@@ -67,7 +67,8 @@ impl<S: ShardSys> Connections<S> {
     pub(crate) fn new(services: &Rc<Services<S>>) -> Rc<Self> {
         let Shard { sys, settings, .. } = &*services.shard;
         let may_move = settings.config.connections_move && !services.shard.is_control();
-        let spare_bytes_max = settings.machine.shard_pool_bytes(SPARE_BUFFER_BYTES_MAX, sys.shards());
+        let usual_bytes = if services.shard.is_control() { 0 } else { SPARE_BUFFER_BYTES_MAX };
+        let spare_bytes_max = settings.machine.shard_pool_bytes(usual_bytes, sys.shards());
         Rc::new(Self {
             shard: Rc::clone(&services.shard),
             services: Rc::clone(services),

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::{Buf, Bytes, BytesMut};
 use corelane_core::base::{FilePosition, Timestamp};
 use corelane_core::limits::{APPEND_BYTES_MAX, BLOCK_BYTES, QUEUED_CLOSES_MAX};
-use rustix::fs::{AtFlags, StatxFlags, fstat, statx};
+use rustix::fs::{AtFlags, Stat, StatxFlags, fstat, statx};
 use rustix::io::{pwrite, pwritev, retry_on_intr};
 
 use super::direct_reads::Readers;
@@ -191,8 +191,11 @@ pub(crate) fn len(file: &File) -> io::Result<u64> {
 }
 
 pub(crate) fn modified(file: &File) -> io::Result<Timestamp> {
-    let status = fstat(file.as_std())?;
-    Ok(Timestamp(status.st_mtime.saturating_mul(1_000).saturating_add(status.st_mtime_nsec.cast_signed() / 1_000_000)))
+    Ok(modified_at(&fstat(file.as_std())?))
+}
+
+pub(super) fn modified_at(status: &Stat) -> Timestamp {
+    Timestamp(status.st_mtime.saturating_mul(1_000).saturating_add(status.st_mtime_nsec.cast_signed() / 1_000_000))
 }
 
 pub(crate) async fn read_at(shard: Rc<impl Host>, file: File, position: FilePosition, len: usize) -> io::Result<Bytes> {

@@ -4,13 +4,14 @@ use std::io::Read;
 use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::thread;
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use corelane_core::base::FilePosition;
 use corelane_core::limits::DIRECT_READ_CHUNK_BYTES;
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 
-use super::files::make_cold;
+use super::files;
 use super::network::{pair, pattern};
 use super::on_shard_with;
 use crate::sys::linux::{File, ShardOptions};
@@ -61,6 +62,12 @@ impl ColdFile {
         }
         pages.iter().filter(|page| *page & 1 == 1).count()
     }
+}
+
+/// Also makes the last write look old.
+async fn make_cold(sys: &RuntimeSys<()>, file: &File) {
+    files::make_cold(sys, file).await;
+    file.as_ref().set_modified(SystemTime::UNIX_EPOCH).unwrap();
 }
 
 fn with_chunks<Task: Future<Output = ()> + 'static>(
@@ -142,20 +149,30 @@ fn a_failed_direct_read_is_repeated_through_the_page_cache() {
 #[test]
 fn readers_that_stop_hold_no_other_reader() {
     with_chunks(5, |sys, path| async move {
-        let mut files = Vec::new();
+        let mut others = Vec::new();
         for seed in 1..4 {
-            files.push(ColdFile::new(&sys, &path.with_extension(seed.to_string()), seed).await);
+            others.push(ColdFile::new(&sys, &path.with_extension(seed.to_string()), seed).await);
         }
-        let stopped = files.pop().unwrap();
+        let stopped = others.pop().unwrap();
         stopped.announce(&sys, 0, END);
         stopped.announce(&sys, 1, END);
         for number in 0..12 {
-            for cold in &files {
+            for cold in &others {
                 cold.read(&sys, number, END).await;
             }
             sys.drop_unused_read_ahead();
         }
         stopped.read(&sys, 0, END).await;
+    });
+}
+
+#[test]
+fn a_file_that_is_being_written_is_read_through_the_page_cache() {
+    with_chunks(64, |sys, path| async move {
+        let cold = ColdFile::new(&sys, &path, 3).await;
+        sys.write_at(&cold.file, END, vec![Bytes::from_static(b"more")]).await.unwrap();
+        cold.read(&sys, 0, END).await;
+        assert!(cold.cached_pages() >= RANGE_BYTES / rustix::param::page_size());
     });
 }
 

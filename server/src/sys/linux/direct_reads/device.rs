@@ -1,7 +1,7 @@
 //! The queue of a device's chunks, and whether that device is fast enough for direct reads.
 //!
 //! A slow device limits its readers before the processor does. The page cache then costs them nothing, and spares the
-//! device the reads of later ones. Each device has its own queue, so one that hangs holds no reader of another.
+//! device the reads of later ones. Each device has its own queues, so no chunk waits behind those of one that hangs.
 
 use std::collections::VecDeque;
 
@@ -16,7 +16,9 @@ const NS_PER_MS: u64 = 1_000_000;
 
 #[derive(Default)]
 pub(super) struct Device {
-    queue: VecDeque<ChunkKey>,
+    /// The chunks that readers wait for, and those that are only read ahead. A chunk may be in both.
+    needed: VecDeque<ChunkKey>,
+    ahead: VecDeque<ChunkKey>,
     /// The tasks that load its chunks.
     tasks: usize,
     /// While there are any: when the first began, or the last read ended.
@@ -35,25 +37,31 @@ impl Device {
 
     /// The `needed` chunks overtake all that are only read ahead. Returns the number of tasks to start.
     pub(super) fn enqueue(&mut self, needed: &[ChunkKey], ahead: &[ChunkKey], now: Monotonic) -> usize {
-        needed.iter().rev().for_each(|key| self.queue.push_front(*key));
-        self.queue.extend(ahead);
+        self.needed.extend(needed);
+        self.ahead.extend(ahead);
         if self.tasks == 0 {
             self.progress_at = now;
         }
-        let more = self.queue.len().min(DIRECT_READS_AT_ONCE_MAX - self.tasks);
+        let more = (self.needed.len() + self.ahead.len()).min(DIRECT_READS_AT_ONCE_MAX - self.tasks);
         self.tasks += more;
         more
     }
 
+    /// A reader now waits for a chunk that was only read ahead.
+    pub(super) fn promote(&mut self, key: ChunkKey) {
+        self.needed.push_back(key);
+    }
+
     /// The next chunk for a task. After `None` that task no longer counts.
     pub(super) fn next(&mut self) -> Option<ChunkKey> {
-        let key = self.queue.pop_front();
+        let key = self.needed.pop_front().or_else(|| self.ahead.pop_front());
         self.tasks -= usize::from(key.is_none());
         key
     }
 
-    pub(super) fn retain_queued(&mut self, is_kept: impl FnMut(&ChunkKey) -> bool) {
-        self.queue.retain(is_kept);
+    pub(super) fn retain_queued(&mut self, is_kept: impl Fn(&ChunkKey) -> bool) {
+        self.needed.retain(&is_kept);
+        self.ahead.retain(&is_kept);
     }
 
     pub(super) fn note_read(&mut self, bytes: u64, now: Monotonic) {
@@ -110,7 +118,8 @@ mod tests {
         let mut device = Device::default();
         assert_eq!(device.enqueue(&keys(&[1]), &keys(&[2, 3, 4, 5]), START), DIRECT_READS_AT_ONCE_MAX);
         assert_eq!(device.enqueue(&keys(&[6, 7]), &keys(&[8]), START), 0);
-        assert!(device.queue == keys(&[6, 7, 1, 2, 3, 4, 5, 8]));
+        device.promote(keys(&[4])[0]);
+        assert!(Vec::from_iter(std::iter::from_fn(|| device.next()).take(6)) == keys(&[1, 6, 7, 4, 2, 3]));
         assert!(device.is_fast(START) && !device.is_fast(START.plus_ms(DIRECT_READ_SAMPLE_MS)));
     }
 }

@@ -15,7 +15,8 @@
 //!
 //! A socket gets a copy, because `sendfile` would leave it with pages that we reuse. No reader holds a chunk while it
 //! waits for its client. The page cache takes over where it does better: for a slow [`device`], for a file with several
-//! [`readers`], and while all chunks are in use.
+//! [`readers`], and while all chunks are in use. It also serves a file that is being written: a direct read holds the
+//! inode's lock, for which an append would make its whole shard wait.
 
 mod device;
 mod readers;
@@ -30,12 +31,14 @@ use std::task::{Poll, Waker};
 
 use bytes::{Buf, BytesMut};
 use corelane_core::base::Monotonic;
-use corelane_core::limits::{BLOCK_BYTES, CHUNK_UNUSED_MS_MAX, DIRECT_READ_CHUNK_BYTES, SEND_FILE_BYTES_MIN};
+use corelane_core::limits::{
+    BLOCK_BYTES, CHUNK_UNUSED_MS_MAX, DIRECT_READ_CHUNK_BYTES, DIRECT_READ_QUIET_MS_MIN, SEND_FILE_BYTES_MIN,
+};
 
 use self::device::Device;
 use self::readers::Access;
 pub(super) use self::readers::Readers;
-use super::file::{File, WeakFile};
+use super::file::{File, WeakFile, modified_at};
 use super::page_cache::is_resident;
 use super::workers::Lane;
 use super::{Host, clock};
@@ -84,7 +87,10 @@ struct Chunk {
 }
 
 enum Content {
-    Queued,
+    /// In that device's queue, and no reader needs it yet.
+    Ahead(DeviceNumber),
+    /// In the queue that goes first.
+    Needed,
     /// Only its [`load`] task may remove such a chunk.
     Loading,
     Loaded(BytesMut),
@@ -110,7 +116,7 @@ impl DirectReads {
         }
         let now = clock::now();
         let access = file.readers().note(&range, is_held, now);
-        let Some(number) = device_of(file) else { return Vec::new() };
+        let Some(number) = device_if_quiet(file) else { return Vec::new() };
         if access == Access::PageCache || !state.devices.entry(number).or_default().is_fast(now) {
             return Vec::new();
         }
@@ -121,7 +127,7 @@ impl DirectReads {
         };
         // Appends still change the block that has the final end.
         let blocks = range.start / BLOCK * BLOCK..wanted_end.min(final_end / BLOCK * BLOCK);
-        let keys = state.add_chunks(file, blocks, range.end, self.chunks_max, now);
+        let keys = state.add_chunks(file, number, blocks, range.end, self.chunks_max, now);
         let (needed, ahead) = keys.split_at(keys.partition_point(|key| state.chunks[key].start < range.end));
         vec![number; state.devices.entry(number).or_default().enqueue(needed, ahead, now)]
     }
@@ -130,8 +136,17 @@ impl DirectReads {
     pub(super) fn wait(&self, file: &File, position: u64) -> impl Future<Output = ()> {
         poll_fn(move |context| {
             let state = &mut *self.state.borrow_mut();
-            if state.chunk_at(file, position).is_none_or(|chunk| matches!(chunk.content, Content::Loaded(_))) {
+            let Some((end, chunk)) = state.chunk_from(file, position).filter(|(_, chunk)| chunk.start <= position)
+            else {
                 return Poll::Ready(());
+            };
+            match chunk.content {
+                Content::Loaded(_) => return Poll::Ready(()),
+                Content::Ahead(number) => {
+                    chunk.content = Content::Needed;
+                    state.devices.entry(number).or_default().promote(ChunkKey { file: file.identity(), end });
+                }
+                Content::Needed | Content::Loading => {}
             }
             state.waiting.push(context.waker().clone());
             Poll::Pending
@@ -199,6 +214,7 @@ impl State {
     fn add_chunks(
         &mut self,
         file: &File,
+        device: DeviceNumber,
         blocks: Range<u64>,
         needed_end: u64,
         chunks_max: usize,
@@ -228,7 +244,8 @@ impl State {
             }
             let key = ChunkKey { file: file.identity(), end };
             let file = file.downgrade();
-            let chunk = Chunk { file, start, content: Content::Queued, used_at: now, is_sent: false, _direct: None };
+            let content = if start < needed_end { Content::Needed } else { Content::Ahead(device) };
+            let chunk = Chunk { file, start, content, used_at: now, is_sent: false, _direct: None };
             self.chunks.insert(key, chunk);
             keys.push(key);
             unsent += 1;
@@ -252,7 +269,7 @@ impl State {
         loop {
             let key = self.devices.entry(number).or_default().next()?;
             if let Some(chunk) = self.chunks.get_mut(&key)
-                && matches!(chunk.content, Content::Queued)
+                && matches!(chunk.content, Content::Ahead(_) | Content::Needed)
                 && let Some(file) = chunk.file.upgrade()
             {
                 chunk.content = Content::Loading;
@@ -323,8 +340,11 @@ pub(in crate::sys) async fn load(shard: Rc<impl Host>, number: DeviceNumber) {
     }
 }
 
-fn device_of(file: &File) -> Option<DeviceNumber> {
-    rustix::fs::fstat(file.as_std()).ok().map(|status| DeviceNumber(status.st_dev))
+/// The file's device, unless the file is being written.
+fn device_if_quiet(file: &File) -> Option<DeviceNumber> {
+    let status = rustix::fs::fstat(file.as_std()).ok()?;
+    let quiet_ms = clock::wall().0.saturating_sub(modified_at(&status).0);
+    (quiet_ms >= DIRECT_READ_QUIET_MS_MIN).then_some(DeviceNumber(status.st_dev))
 }
 
 /// An empty buffer for a chunk, which begins at a block boundary in memory.
