@@ -359,10 +359,11 @@ def test_a_checkpointed_start_beyond_the_end_deletes_nothing(brokers, broker_kin
     broker.stop()
     checkpoint = broker.directory / "log-start-offset-checkpoint"
     checkpoint.write_text("0\n1\nt 0 100\n")
-    for _ in range(2):
+    for ending in ("stop", "kill", "loss of power", "kill"):
         assert_only_t_is_offline(broker.start())
-        broker.stop()
-    assert f"gives this log the start 100, but it ends at {BATCHES}" in broker.log_path.read_text()
+        end(broker, ending)
+    told = broker.log_path.read_text()
+    assert f"gives this log the start 100, but it ends at {BATCHES}" in told and "with 0 the log keeps all" in told
 
     # The remedy that the message names.
     checkpoint.write_text(checkpoint.read_text().replace("t 0 100", "t 0 0"))

@@ -133,6 +133,19 @@ def delete_records(log, offset):
     run(log.broker, "records", "delete", "-t", log.topic, "-p", 0, "-o", offset)
 
 
+def test_a_corrupt_log_start_is_corrected_as_the_refusal_says(tiered_broker):
+    log = filled(tiered_broker)
+    delete_records(log, 3)
+    tiered_broker.stop()
+    checkpoint = tiered_broker.directory / "log-start-offset-checkpoint"
+    checkpoint.write_text(checkpoint.read_text().replace("\nt 0 3\n", "\nt 0 30000\n"))
+    advised = refusal(tiered_broker).partition("in that file; with ")[2].split()[0]
+    checkpoint.write_text(checkpoint.read_text().replace("\nt 0 30000\n", f"\nt 0 {advised}\n"))
+    tiered_broker.start()
+    assert int(advised) <= 3
+    log.check(int(advised), END)
+
+
 def test_a_corrupt_segment_is_restored_from_the_store(tiered_broker, store):
     log = filled(tiered_broker)
     segment, advice = corrupt(log, 2 * SEGMENT_RECORDS)

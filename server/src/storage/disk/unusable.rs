@@ -6,6 +6,7 @@
 
 use std::fmt::Display;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 
 use corelane_core::base::{FilePosition, Offset};
@@ -60,10 +61,11 @@ pub(in crate::storage) fn corrupt_offsets(folder: &Path, finding: impl Display) 
 }
 
 /// The error for a log whose checkpointed start would delete all its records, here and on its followers.
-pub(in crate::storage) fn start_beyond_end(folder: &Path, start: Offset, end: Offset) -> io::Error {
+pub(in crate::storage) fn start_beyond_end(folder: &Path, start: Offset, records: Range<Offset>) -> io::Error {
+    let Range { start: first, end } = records;
     unusable_log(format!(
         "{}: log-start-offset-checkpoint gives this log the start {start}, but it ends at {end}. Stop the broker, and \
-         correct the partition's line in that file; with 0 the log starts at its first segment",
+         correct the partition's line in that file; with {first} the log keeps all its records",
         folder.display()
     ))
 }

@@ -6,6 +6,7 @@ use std::io;
 use std::path::Path;
 use std::rc::{Rc, Weak};
 
+use bytes::Bytes;
 use corelane_core::base::{FilePosition, Offset};
 use corelane_core::config::can_be_tiered;
 use corelane_core::log::PreviousRun;
@@ -43,6 +44,9 @@ use crate::sys::{OpenMode, Sys};
 
 /// No log gets near this end. Beyond it, the offsets of new records could overflow.
 const LOG_END_MAX: Offset = Offset(i64::MAX - (1 << 48));
+
+/// The file with a checkpointed start that was refused. By it, a start after a crash refuses that start too.
+const REFUSED_START: &str = ".corelane_refused_start";
 
 /// A log to open, and how far its files can be trusted.
 pub(crate) struct OpenOptions<'a> {
@@ -102,7 +106,7 @@ impl<S: Sys> Opening<'_, S> {
         let directory = disk.directory().path.join(&name);
         ensure_owned(sys, disk, topic, key, &directory).await?;
         let mut log = self.recover(&directory).await?;
-        self.check_end(&directory, &log.recovered)?;
+        self.check_end(&directory, &log.recovered).await?;
         self.restore_start(&directory, &mut log).await?;
         if self.options.settings.is_strict() && log.recovered.durable < log.recovered.log_end {
             // No reader has seen the records that the last run did not sync. They are visible from now on.
@@ -161,7 +165,7 @@ impl<S: Sys> Opening<'_, S> {
     }
 
     /// Compares the log's end with what no checksum covers: the offsets of its batches, and its checkpointed start.
-    fn check_end(&self, directory: &Path, recovered: &Recovered) -> io::Result<()> {
+    async fn check_end(&self, directory: &Path, recovered: &Recovered) -> io::Result<()> {
         let OpenOptions { topic, key, checkpoints, .. } = *self.options;
         let end = recovered.log_end;
         if end > LOG_END_MAX {
@@ -170,8 +174,13 @@ impl<S: Sys> Opening<'_, S> {
         let start = checkpoints.log_start(topic, key.index);
         if recovered.log_start < end && end < start {
             // A crash can lose records that were deleted already. A clean stop has synced the log up to its start.
+            let marker = directory.join(REFUSED_START);
+            let text = Bytes::from(start.to_string());
             if checkpoints.previous == PreviousRun::Stopped && checkpoints.recovery_point(topic, key.index) < start {
-                return Err(start_beyond_end(directory, start, end));
+                Reserve::beside(self.sys, directory, Priority::of(key)).replace_file(&marker, text.clone()).await?;
+            }
+            if self.sys.read_file(marker).await? == Some(text) {
+                return Err(start_beyond_end(directory, start, recovered.log_start..end));
             }
             tracing::warn!(directory = %directory.display(), %start, %end,
                 "a log ends before its checkpointed start, so all its records count as deleted");
