@@ -86,7 +86,9 @@ mod tests {
                 let is_abandoned = random.once_in(2);
                 assert!(is_abandoned || failing.finish().is_err());
             }
-            assert!(compress(at(level), &plain).unwrap() == zstd::encode_all(&plain[..], level).unwrap(), "{round}");
+            let mut new = zstd::Encoder::new(Vec::new(), level).unwrap();
+            new.write_all(&plain).unwrap();
+            assert!(compress(at(level), &plain).unwrap() == new.finish().unwrap(), "{round}");
         }
     }
 
