@@ -69,10 +69,9 @@ class PlantedTree:
                 shutil.copy2(source, target)
 
         compiled = Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")) / PROFILE
-        for part in ["deps", "build", ".fingerprint"]:
-            if (compiled / part).exists() and not (self.target / PROFILE / part).exists():
-                own = shutil.ignore_patterns("*corelane*")
-                shutil.copytree(compiled / part, self.target / PROFILE / part, copy_function=take, ignore=own)
+        if (compiled / "build").exists() and not (self.target / PROFILE / "build").exists():
+            own = shutil.ignore_patterns("*corelane*")
+            shutil.copytree(compiled / "build", self.target / PROFILE / "build", copy_function=take, ignore=own)
 
     def compile(self, arguments: list[str], is_test: bool) -> str:
         """Runs a cargo command, and returns the path of its only test program, or of its only other one."""
