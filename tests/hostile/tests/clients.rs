@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::Timestamp;
-use corelane_core::limits::{ANSWER_MEMORY_BYTES_MAX, PIPELINE_REQUESTS_MAX};
+use corelane_core::limits::{ANSWER_MEMORY_BYTES_MAX, PIPELINE_REQUESTS_MAX, SPARE_BUFFER_MS};
 use corelane_core::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, FetchRequest, MetadataRequest};
 use corelane_core::protocol::wire::{Frame, Reader, next_frame};
 use corelane_core::protocol::{ApiKey, ErrorCode, Message};
@@ -215,6 +215,8 @@ fn what_follows_a_large_request_does_not_keep_its_memory() {
                 assert_eq!(correlation_ids(&raw, 1).await, [1]);
                 open.push(raw);
             }
+            // The shard keeps a buffer for the next large request.
+            clients.sleep_ms(2 * SPARE_BUFFER_MS).await;
             // The simulated network keeps its peak buffer capacity, which is less than half of this.
             let kept_bytes = mark.kept_bytes();
             assert!(kept_bytes < open.len() * large.len() / 2, "{kept_bytes} bytes are kept for ten connections");
