@@ -69,8 +69,9 @@ class Authority:
         directory.mkdir(parents=True)
         self.directory = directory
         self.key, self.certificate = directory / "ca.key", directory / "ca.pem"
+        # Python's default context refuses an authority without a key usage.
         run("openssl", "req", "-x509", *KEYS["ec"], "-nodes", "-subj", f"/CN={name}", "-keyout", self.key,
-            "-out", self.certificate)
+            "-addext", "keyUsage=critical,digitalSignature,keyCertSign", "-out", self.certificate)
 
     def issue(self, name: str, subject: str | None = None, kind: str = "ec", hosts: str = "IP:127.0.0.1") -> Identity:
         """Signs a certificate for a new key."""
