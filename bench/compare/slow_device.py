@@ -57,6 +57,7 @@ def measured_sync_ms(folder: Path) -> float:
     with tempfile.TemporaryFile(dir=folder) as file:
         for _ in range(21):
             begun = time.monotonic()
-            os.pwritev(file.fileno(), [bytes(4096)], 0, os.RWF_DSYNC)
+            os.pwrite(file.fileno(), bytes(4096), 0)
+            os.fdatasync(file.fileno())
             times.append(time.monotonic() - begun)
     return statistics.median(times) * 1000

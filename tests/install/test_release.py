@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from harness import pidfd
 from harness.broker import STOP_SECONDS_MAX, Corelane
 from harness.waiting import until
 from install.release import SCRIPT, bare_environment, install_archive, new_environment, pip_install, run, write_project
@@ -176,12 +177,12 @@ def test_a_killed_pytest_leaves_no_broker(environment, project, tmp_path):
     with subprocess.Popen([environment / "bin" / "pytest"], start_new_session=True, **project) as process:
         try:
             pids = until("both brokers run", (tmp_path / "pids").read_text).split()
-            handles = [os.pidfd_open(int(pid)) for pid in pids]
+            handles = [pidfd.opened(int(pid)) for pid in pids]
         finally:
             os.killpg(process.pid, signal.SIGKILL)
     left = [handle for handle in handles if not select.select([handle], [], [], STOP_SECONDS_MAX)[0]]
     for handle in handles:
         if handle in left:
-            signal.pidfd_send_signal(handle, signal.SIGKILL)
+            pidfd.kill(handle)
         os.close(handle)
     assert not left and not os.listdir(tmp_path / "tmp")

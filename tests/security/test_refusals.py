@@ -52,6 +52,8 @@ def test_every_client_names_the_cause(brokers, broker_kind, clients, fault):
         except (AssertionError, KafkaError) as refused:
             return str(refused)
 
+    # The threads must not each make these.
+    assert used.files
     words = WORDS[fault]
     with ThreadPoolExecutor(len(words)) as pool:
         for name, text in zip(words, pool.map(told, words), strict=True):

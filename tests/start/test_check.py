@@ -33,16 +33,17 @@ def test_io_uring_forbidden_by_a_filter_of_system_calls(tmp_path):
 def can_read_without_waiting(directory, before=()) -> bool:
     """The same question, asked by another program."""
     script = """
-import os, sys, tempfile
+import ctypes, errno, os, sys, tempfile
+RWF_NOWAIT = 8
 with tempfile.TemporaryFile(dir=sys.argv[1]) as file:
     file.write(b"x")
     file.flush()
-    try:
-        os.preadv(file.fileno(), [bytearray(1)], 0, os.RWF_NOWAIT)
-    except BlockingIOError:
-        pass
-    except OSError as error:
-        sys.exit(str(error))
+    byte = ctypes.c_char()
+    vector = (ctypes.c_size_t * 2)(ctypes.addressof(byte), 1)
+    # Portable builds of Python lack the flag.
+    read = ctypes.CDLL(None, use_errno=True).preadv2(file.fileno(), vector, 1, ctypes.c_long(0), RWF_NOWAIT)
+    if read < 0 and ctypes.get_errno() != errno.EAGAIN:
+        sys.exit(os.strerror(ctypes.get_errno()))
 """
     return subprocess.run([*before, "python3", "-c", script, str(directory)], check=False).returncode == 0
 

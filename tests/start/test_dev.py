@@ -14,6 +14,7 @@ import pytest
 from confluent_kafka import Consumer
 from confluent_kafka.admin import AdminClient, ConfigResource
 
+from harness import pidfd
 from harness.batch import small
 from harness.broker import STOP_SECONDS_MAX, Corelane, free_port
 from harness.dev_broker import DevBroker, confined_to
@@ -199,7 +200,7 @@ def test_the_broker_outlives_the_runners_thread_and_not_the_runner(tmp_path, cap
     # The broker then logs its stop to a pipe without a reader.
     environment = confined_to(tmp_path) | {"RUST_LOG": "info"}
     with subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as runner:
-        broker = os.pidfd_open(int(runner.stdout.readline()))
+        broker = pidfd.opened(int(runner.stdout.readline()))
         try:
             copy(json.loads(ready.read_text())["bootstrap_servers"], "tea")
             assert capsys.readouterr().out == "tea\n"
@@ -208,7 +209,7 @@ def test_the_broker_outlives_the_runners_thread_and_not_the_runner(tmp_path, cap
             assert not os.listdir(tmp_path)
         finally:
             with suppress(ProcessLookupError):
-                signal.pidfd_send_signal(broker, signal.SIGKILL)
+                pidfd.kill(broker)
             os.close(broker)
 
 

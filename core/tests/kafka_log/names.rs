@@ -112,8 +112,8 @@ fn classes_anchors_cases_and_replacements_give_kafkas_names() {
         judge.assert_same("ssl", &format!("RULE:(?<first>.)(b)?.*/{replacement}/"));
         judge.assert_same("kerberos", &format!("RULE:[1:$1]s/(?<first>.)(b)?/{replacement}/g"));
     }
-    // Unicode has given these two letters an upper case after the release of Java 17.
-    let letters = ('\u{A0}'..'\u{530}').chain('\u{1E00}'..'\u{2190}').filter(|letter| !"ƛɤ".contains(*letter));
+    // Unicode has given these two letters an upper case after the release of Java 25.
+    let letters = ('\u{A0}'..'\u{530}').chain('\u{1E00}'..'\u{2190}').filter(|letter| !"ɷɼ".contains(*letter));
     let letters: Vec<_> = letters.map(|letter| format!("a{letter}")).collect();
     let letters: Vec<_> = letters.iter().map(String::as_str).collect();
     for case in ["L", "U"] {
