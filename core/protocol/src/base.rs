@@ -164,8 +164,23 @@ impl Sub for Offset {
 /// A 128-bit identity as Kafka writes it: topic, directory and cluster ids.
 ///
 /// Text form is 22 characters of unpadded base64url, as in `meta.properties` and `partition.metadata`.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Uuid(pub [u8; 16]);
+
+/// The order of the bytes. Most maps have a topic id in their keys, and a derived order may call `memcmp`.
+impl Ord for Uuid {
+    #[inline]
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        u128::from_be_bytes(self.0).cmp(&u128::from_be_bytes(other.0))
+    }
+}
+
+impl PartialOrd for Uuid {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 /// A topic's identity; never reused, so that a topic deleted and created again is another one (KIP-516).
 pub type TopicId = Uuid;
