@@ -79,6 +79,7 @@ def main(argv: list[str]) -> int:
         if command != "publish" and not {"-h", "--help", "--list", "--report"}.intersection(rest):
             # Profilers name inlined functions only where there are line tables.
             os.environ["CARGO_PROFILE_RELEASE_DEBUG"] = "line-tables-only"
+            os.environ["CARGO_PROFILE_RELEASE_STRIP"] = "none"
             subprocess.run(["cargo", "build", "--release", "--package", "corelane"], cwd=REPOSITORY, check=True)
     # Modules read these when they are imported.
     os.environ["CORELANE"] = str(binary)

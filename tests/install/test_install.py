@@ -14,8 +14,8 @@ from harness.machine import own_mounts
 from harness.paths import REPOSITORY
 from install.release import assert_notices
 
-# Without debug information the program has about 66 MB.
-PROGRAM_BYTES_MAX = 75_000_000
+# Without symbols the program has about 50 MB.
+PROGRAM_BYTES_MAX = 70_000_000
 
 
 def run(*command, **how) -> str:
