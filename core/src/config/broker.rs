@@ -194,6 +194,8 @@ pub struct BrokerConfig {
     pub append_engine: AppendEngine,
     /// The size of the journal of each shard and data directory (`corelane.journal.bytes`).
     pub journal_bytes: u64,
+    /// The most tail buffers of a shard, and the size of its tail journals together (`corelane.write.behind.bytes`).
+    pub write_behind_bytes: usize,
     /// Whether the kernel sends large responses without a copy (`corelane.send.zero.copy`).
     pub zero_copy_sends: bool,
     /// Whether a connection moves to the shard that owns the partitions it uses (`corelane.connections.move`).
@@ -218,8 +220,8 @@ impl fmt::Debug for BrokerConfig {
 /// How appended records get to their files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AppendEngine {
-    /// [`Journal`](Self::Journal), but [`Direct`](Self::Direct) in a directory that Kafka or a release without
-    /// journals has used.
+    /// [`Journal`](Self::Journal), but strict topics use [`Direct`](Self::Direct) in a directory that Kafka or a release
+    /// without journals has used.
     #[default]
     Auto,
     /// The shard writes to the page cache with a positioned write, and then syncs if the topic requires it.
@@ -228,8 +230,10 @@ pub enum AppendEngine {
     /// completes. All other topics are written as with [`Inline`](Self::Inline).
     Direct,
     /// The small batches of topics with `flush.messages=1` share the writes of a journal. Their large batches are
-    /// written as with [`Direct`](Self::Direct).
+    /// written as with [`Direct`](Self::Direct). Busy logs of other topics are written behind.
     Journal,
+    /// As [`Journal`](Self::Journal), but quiet logs are written behind too, and also on slow devices.
+    Behind,
 }
 
 impl AppendEngine {
@@ -242,7 +246,13 @@ impl AppendEngine {
     /// Whether a data directory gets journals, given its choice for [`Auto`](Self::Auto).
     #[must_use]
     pub fn uses_journal(self, by_default: bool) -> bool {
-        self == Self::Journal || (self == Self::Auto && by_default)
+        matches!(self, Self::Journal | Self::Behind) || (self == Self::Auto && by_default)
+    }
+
+    /// Whether plain topics may be written past the page cache.
+    #[must_use]
+    pub fn writes_behind(self) -> bool {
+        !matches!(self, Self::Inline | Self::Direct)
     }
 }
 
@@ -571,6 +581,7 @@ impl Reader {
             web,
             append_engine: self.append_engine(),
             journal_bytes: self.number("corelane.journal.bytes").unsigned_abs(),
+            write_behind_bytes: usize::try_from(self.number("corelane.write.behind.bytes")).unwrap_or(0),
             zero_copy_sends: self.flag("corelane.send.zero.copy"),
             connections_move: self.flag("corelane.connections.move"),
             io_engine: match self.text("corelane.io.engine") {
@@ -590,6 +601,7 @@ impl Reader {
             "inline" => AppendEngine::Inline,
             "journal" => AppendEngine::Journal,
             "direct" => AppendEngine::Direct,
+            "behind" => AppendEngine::Behind,
             _ => AppendEngine::Auto,
         }
     }

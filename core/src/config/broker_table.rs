@@ -118,7 +118,7 @@ pub static BROKER: &[Definition] = &[
     int("controller.socket.timeout.ms").default("30000").idle(SINGLE_NODE).idle_in_cluster(FIXED),
     list("cordoned.log.dirs").default("").per_broker().acts(),
     string("corelane.admin.address").default("").acts(),
-    string("corelane.append.engine").default("auto").one_of(&["auto", "inline", "direct", "journal"]).acts(),
+    string("corelane.append.engine").default("auto").one_of(&["auto", "inline", "direct", "journal", "behind"]).acts(),
     int("corelane.broker.max.producers").at_least(1_000).cluster_wide().acts(),
     boolean("corelane.connections.move").default("true").acts(),
     string("corelane.console.address").default("").acts(),
@@ -564,6 +564,7 @@ pub(super) static OPERATION: Definition = string(crate::metadata::operations::PR
 pub(super) static THROTTLES: &[Definition] = &[
     long("corelane.self.healing.after.ms").at_least(1_000).cluster_wide().acts(),
     long("corelane.self.healing.throttled.rate").at_least(1).cluster_wide().acts(),
+    int("corelane.write.behind.bytes").default("134217728").between(0, 1_073_741_824).acts(),
     long("follower.replication.throttled.rate").at_least(0).cluster_wide().idle(SINGLE_NODE).acts_in_cluster(),
     long("leader.replication.throttled.rate").at_least(0).cluster_wide().idle(SINGLE_NODE).acts_in_cluster(),
     long("replica.alter.log.dirs.io.max.bytes.per.second").at_least(0).cluster_wide().acts(),

@@ -261,6 +261,7 @@ fn each_append_engine_can_be_chosen() {
         ("inline", AppendEngine::Inline),
         ("direct", AppendEngine::Direct),
         ("journal", AppendEngine::Journal),
+        ("behind", AppendEngine::Behind),
     ] {
         let (config, notices) = broker(&format!("corelane.append.engine={value}"));
         assert_eq!((config.append_engine, notices.len()), (engine, 0), "{value}");

@@ -59,6 +59,7 @@ mod telemetry;
 mod topics;
 mod totals;
 mod transactions;
+mod write_behind;
 
 pub use admin::*;
 pub use cleanup::*;
@@ -116,3 +117,4 @@ pub use telemetry::*;
 pub use topics::*;
 pub use totals::*;
 pub use transactions::*;
+pub use write_behind::*;

@@ -28,6 +28,19 @@ pub fn bytes_of_mut(blocks: &mut [Block]) -> &mut [u8] {
     blocks.as_mut_bytes()
 }
 
+/// Turns blocks into shared bytes, which keep their alignment.
+#[must_use]
+pub fn into_bytes(blocks: Vec<Block>) -> Bytes {
+    struct Owner(Vec<Block>);
+
+    impl AsRef<[u8]> for Owner {
+        fn as_ref(&self) -> &[u8] {
+            bytes_of(&self.0)
+        }
+    }
+    Bytes::from_owner(Owner(blocks))
+}
+
 /// The position of the block that `position` lies in.
 #[must_use]
 pub fn block_start(position: FilePosition) -> FilePosition {

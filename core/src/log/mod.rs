@@ -26,6 +26,7 @@ pub mod retention;
 pub mod retention_clock;
 pub mod roll;
 pub mod segment_offsets;
+pub mod write_behind;
 
 pub use blocks::{Block, BlockTail};
 pub use checkpoint::{OffsetCheckpoint, TextError, TextProblem};

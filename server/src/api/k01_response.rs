@@ -178,15 +178,14 @@ impl<File> FrameBuilder<File> {
                 }
                 Some(WrittenPiece::Bytes(bytes)) => self.push(Piece::Bytes(bytes)),
                 Some(WrittenPiece::StandIn { length }) => {
-                    let StoredRecords { batches, len } = self.stored.next().expect("each stand-in has its records");
+                    let StoredRecords { mut batches, len } = self.stored.next().expect("each stand-in has its records");
                     assert_eq!(length, len as usize, "and stands for all of them");
                     // The cache may have lost them during a wait.
                     if shard.storage.tail_cache.copy_batches(&batches, length, &mut self.joined) {
                         copied_bytes += length;
                     } else {
-                        let position = batches.position();
-                        let final_end = batches.final_end();
-                        self.push(Piece::File { file: batches.into_file(), position, len, final_end });
+                        batches.forget_cached();
+                        self.push(Piece::Stored { batches, len });
                     }
                 }
             }

@@ -23,6 +23,7 @@ use crate::counters::requests::Requests;
 use crate::request::memory_budget::ResponseMemory;
 use crate::request::response::{Piece, Response};
 use crate::shard::{Shard, ShardSys};
+use crate::storage::{Source, StoredBatches};
 use crate::task_sync::Signal;
 use crate::transport::Transport;
 
@@ -256,13 +257,34 @@ impl<S: ShardSys> ResponseQueue<S> {
         for piece in pieces {
             match piece {
                 Piece::Bytes(bytes) => slices.push(bytes),
-                Piece::File { file, position, len, final_end } => {
+                Piece::Stored { batches, len } => {
                     if !slices.is_empty() {
                         self.transport.send(std::mem::take(slices)).await?;
                     }
-                    self.transport.send_file(&file, position, len, final_end).await?;
+                    self.send_stored(&batches, len).await?;
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Sends each part of the batches from where it is at that moment.
+    async fn send_stored(&self, batches: &StoredBatches<S::File>, len: u32) -> std::io::Result<()> {
+        let mut position = batches.position();
+        let end = position.plus(len.into());
+        while position < end {
+            position = match batches.source(position..end) {
+                Source::Memory(slices) => {
+                    let sent = self.transport.send_some(slices).await?;
+                    self.sys.pace().await;
+                    position.plus(sent as u64)
+                }
+                Source::File(part_end) => {
+                    let part_len = (part_end.0 - position.0) as u32;
+                    self.transport.send_file(batches.file(), position, part_len, batches.final_end()).await?;
+                    part_end
+                }
+            };
         }
         Ok(())
     }

@@ -30,6 +30,14 @@ pub struct DeadLetterCounts {
     pub waiting_partitions: u64,
 }
 
+/// The work of write-behind.
+#[derive(Default)]
+pub(crate) struct WrittenBehind {
+    /// The logs that have a tail now.
+    pub(crate) logs: Cell<u64>,
+    pub(crate) direct_bytes: Cell<u64>,
+}
+
 /// The counters of one shard.
 #[derive(Default)]
 pub(crate) struct Counters {
@@ -42,6 +50,7 @@ pub(crate) struct Counters {
     /// Bytes that were copied in memory: of large frames that outgrew their buffer, and of small records in responses.
     pub(crate) copied_bytes: Cell<u64>,
     pub(crate) remote: Rc<remote::RemoteCounters>,
+    pub(crate) written_behind: Rc<WrittenBehind>,
     pub(crate) time_use: TimeUse,
     window: recent::Window,
 }

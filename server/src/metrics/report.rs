@@ -27,6 +27,9 @@ pub use crate::storage::{PartitionReport, UnsyncedReport};
 pub struct ShardReport {
     /// The shard's CPU use and event loop statistics.
     pub activity: Activity,
+    pub logs_written_behind: u64,
+    /// Only the direct writes count.
+    pub bytes_written_behind: u64,
     pub scheduler: Totals,
     /// The clients that have lately taken most of its time.
     pub clients: ClientShares,

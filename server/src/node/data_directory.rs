@@ -21,8 +21,8 @@ use crate::storage::{
 };
 use crate::sys::DirectoryEntry;
 
-const LOCK: &str = ".lock";
-const META_PROPERTIES: &str = "meta.properties";
+pub(super) const LOCK: &str = ".lock";
+pub(super) const META_PROPERTIES: &str = "meta.properties";
 
 /// The result of [`acquire_all`].
 pub(super) struct AcquiredDirectories<S: ShardSys> {
@@ -244,14 +244,11 @@ async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<AcquiredD
         sys.remove_file(root.join(failed_sync::NAME)).await.map_err(|error| broken(&error))?;
     }
     let mount_id = sys.mount_id(root.to_owned()).await;
-    let is_remounted = run.mount_id.zip(mount_id).is_some_and(|(before, now)| before != now);
-    let same_boot = !run.boot_id.is_empty() && run.boot_id == shard.settings.boot_id;
-    let previous = match clean {
-        Some(_) => PreviousRun::Stopped,
-        None if same_boot && !is_remounted => PreviousRun::SameBoot,
-        None => PreviousRun::OtherBoot,
-    };
-    replay_all(sys, root, &names, previous).await.map_err(|error| broken(&error))?;
+    let found = if clean.is_some() { PreviousRun::Stopped } else { run.previous(&shard.settings.boot_id, mount_id) };
+    let previous = replay_all(sys, root, &names, found).await.map_err(|error| broken(&error))?;
+    if previous != found {
+        run.boot_id.clear();
+    }
     let checkpoints = Checkpoints::read(sys, root, previous).await.map_err(|error| broken(&error))?;
     if has_failed_sync {
         checkpoints.note_failed_sync();

@@ -184,6 +184,8 @@ async fn report<S: ShardSys>(connections: &Connections<S>) -> Box<ShardReport> {
     }
     Box::new(ShardReport {
         activity: shard.sys.activity(),
+        logs_written_behind: shard.counters.written_behind.logs.get(),
+        bytes_written_behind: shard.counters.written_behind.direct_bytes.get(),
         scheduler: shard.sys.scheduler().totals(),
         clients: shard.counters.time_use.of_clients(shard.sys.recent()),
         stages,

@@ -27,6 +27,7 @@ mod load_file;
 pub(crate) mod log_stats;
 pub(crate) mod mail;
 pub(crate) mod metrics_queries;
+mod offline_replay;
 pub mod process;
 pub mod restart;
 pub(crate) mod serve;
@@ -63,6 +64,7 @@ use crate::sys::Class;
 use crate::task_sync::{Either, Slot, all_of, first_of};
 
 pub use self::cold_code::ColdCode;
+pub use self::offline_replay::replay_journals;
 pub use crate::error_hints::StartError;
 
 static STOP_IS_REQUESTED: AtomicBool = AtomicBool::new(false);

@@ -253,6 +253,6 @@ fn absolute(directory: &str) -> Result<PathBuf, StartError> {
 }
 
 /// The kernel's boot id. If it cannot be read, every start counts as a start after a reboot.
-fn boot_id() -> String {
+pub(super) fn boot_id() -> String {
     std::fs::read_to_string("/proc/sys/kernel/random/boot_id").map(|id| id.trim().to_owned()).unwrap_or_default()
 }

@@ -4,18 +4,18 @@ use std::future::Future;
 use std::pin::Pin;
 
 use bytes::Bytes;
-use corelane_core::base::FilePosition;
 
 use super::memory_budget::ResponseMemory;
 use super::{Postponed, Request};
+use crate::storage::StoredBatches;
 use crate::sys::Sys;
 
 /// A part of a response.
 pub(crate) enum Piece<F> {
     /// Bytes in memory.
     Bytes(Bytes),
-    /// Bytes that are sent from a file. It may be read ahead up to `final_end`.
-    File { file: F, position: FilePosition, len: u32, final_end: FilePosition },
+    /// The first `len` bytes of batches that are sent from their file, or from tail buffers.
+    Stored { batches: StoredBatches<F>, len: u32 },
 }
 
 /// The response to a request.

@@ -25,10 +25,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use corelane_core::base::{NodeId, Uuid};
-use corelane_core::config::BrokerConfig;
-use corelane_core::limits::{MachineLimits, REMOTE_CACHE_BYTES};
+use corelane_core::config::{AppendEngine, BrokerConfig};
+use corelane_core::limits::{MachineLimits, REMOTE_CACHE_BYTES, TAIL_POOL_BYTES_MIN};
+use corelane_core::log::write_behind::PoolSize;
 
-use self::disk::{Disk, LogLocations, choose_disk};
+use self::disk::{BehindOptions, Disk, LogLocations, choose_disk};
 use self::jobs::{CleaningPermits, LogMoves};
 use self::local::{OpenFiles, SharedClock, SharedFiles, TailCache};
 use self::log::{DueLogs, ProducerTotal, SharedParts, WideWindows, WriteBatcher};
@@ -52,6 +53,7 @@ pub(crate) use self::log::{
 pub(crate) use corelane_core::record::AppendError;
 
 // The requests and results of reads, and the watches of waiting readers.
+pub(crate) use self::disk::Source;
 pub(crate) use self::local::{BatchList, BatchQuery, Place, Range, StoredBatches};
 pub(crate) use self::log::{
     EpochEndItem, EpochEndResult, Interest, ListItem, ListResult, ListTarget, LogView, ReadItem, ReadResult,
@@ -129,6 +131,7 @@ pub(crate) struct Storage<S: Sys> {
     node_id: NodeId,
     may_use_direct_io: bool,
     journal_bytes: u64,
+    behind: Option<BehindOptions>,
     stages: Rc<Stages>,
     pub(crate) write_batcher: Rc<WriteBatcher<S>>,
     pub(crate) tail_cache: Rc<TailCache>,
@@ -156,6 +159,7 @@ impl<S: Sys> Storage<S> {
             node_id: config.node_id,
             may_use_direct_io: config.append_engine.goes_past_the_cache(),
             journal_bytes: config.journal_bytes,
+            behind: behind_options(config, machine, sys.shards(), counters),
             stages: Rc::clone(&counters.stages),
             write_batcher: Rc::default(),
             tail_cache: Rc::new(TailCache::new(sys.shard())),
@@ -169,7 +173,8 @@ impl<S: Sys> Storage<S> {
     /// Gives the shard a disk for each data directory. No log can be opened before.
     pub(crate) fn start(&self, node: Arc<NodeStorage>, lower_entries: &dyn Fn(DiskId) -> LowerEntries) {
         let directories = &node.directories;
-        let disk = |id| Disk::new(&self.sys, directories, id, self.journal_bytes, &self.stages, lower_entries(id));
+        let Self { sys, journal_bytes, behind, stages, .. } = self;
+        let disk = |id| Disk::new(sys, directories, id, *journal_bytes, behind.clone(), stages, lower_entries(id));
         let disks = directories.iter().map(|(id, _)| Rc::new(disk(id))).collect();
         assert!(self.started.set(Started { node, disks }).is_ok(), "a node starts once");
     }
@@ -242,4 +247,19 @@ impl<S: Sys> Storage<S> {
             producer_total: Arc::clone(&node.producer_total),
         }
     }
+}
+
+/// Divides a shard's tail buffers among the data directories, so that a disk that hangs holds only its own.
+fn behind_options(
+    config: &BrokerConfig,
+    machine: MachineLimits,
+    shards: u16,
+    counters: &Counters,
+) -> Option<BehindOptions> {
+    let disks = config.log_dirs.len().max(1);
+    let size = PoolSize::new((machine.shard_pool_bytes(config.write_behind_bytes, shards) / disks) as u64)?;
+    let is_forced = config.append_engine == AppendEngine::Behind;
+    let logs_max = size.logs_max().min(machine.cached_files(shards) / disks);
+    let options = BehindOptions { size, logs_max, is_forced, counters: Rc::clone(&counters.written_behind) };
+    (config.append_engine.writes_behind() && (is_forced || size.bytes >= TAIL_POOL_BYTES_MIN)).then_some(options)
 }

@@ -38,6 +38,7 @@ use corelane_core::remote::store::{StoreCall, StoreError};
 use corelane_core::security::kerberos::{Accepted, Initiator, KerberosError, Ticket};
 pub use corelane_gssapi::TicketCheck;
 
+pub(crate) use self::linux::chunks::{Chunk, WeakChunk};
 pub use self::scheduler::{Class, Flow};
 use self::scheduler::{Scheduler, Turn};
 
@@ -61,6 +62,9 @@ pub enum OpenMode {
     /// Must exist; written past the page cache, only by [`Sys::write_blocks`] and [`Sys::write_buffer`]. Fails with
     /// [`io::ErrorKind::InvalidInput`] on a file system that cannot do that, or that needs larger blocks.
     Blocks,
+    /// Must exist; written past the page cache, only by [`Sys::write_direct`]. Fails with
+    /// [`io::ErrorKind::Unsupported`] unless the file system really bypasses its cache, and can [reserve](Sys::reserve).
+    Direct,
 }
 
 /// Block-aligned memory for repeated direct writes. It stays on the shard that made it.
@@ -357,6 +361,13 @@ pub trait Sys: Clone + Sized + 'static {
     /// Sends all of `slices` in order. One send at a time.
     fn send(&self, connection: &Self::Connection, slices: Vec<Bytes>)
     -> impl Future<Output = io::Result<()>> + 'static;
+    /// Sends as much of `slices` as the socket takes now, and returns that count. If it takes nothing, this drops them
+    /// and waits until it may take some. So a peer that stops reading holds none of them.
+    fn send_some(
+        &self,
+        connection: &Self::Connection,
+        slices: Vec<Bytes>,
+    ) -> impl Future<Output = io::Result<usize>> + 'static;
     /// Sends `len` bytes of a file from `position`, in order with other sends. The file must have them.
     fn send_file(
         &self,
@@ -433,6 +444,18 @@ pub trait Sys: Clone + Sized + 'static {
         position: FilePosition,
         blocks: Vec<Block>,
     ) -> impl Future<Output = io::Result<()>> + 'static;
+    /// Writes `slices` one behind the other, past the page cache and off the shard. They and `position` are block-aligned,
+    /// and the file is opened with [`OpenMode::Direct`]. Returns the count, which is not 0 but may be short. Only a sync
+    /// makes the bytes survive a loss of power.
+    ///
+    /// After an error any part may have been written. It goes on if its future is dropped, and even if the process is
+    /// killed; [`reserve`](Self::reserve) waits for that.
+    fn write_direct(
+        &self,
+        file: &Self::File,
+        position: FilePosition,
+        slices: Vec<Bytes>,
+    ) -> impl Future<Output = io::Result<usize>> + 'static;
     /// A zeroed buffer of at least `bytes`. With io_uring it is registered, if there is enough locked memory.
     fn block_buffer(&self, bytes: usize) -> BlockBuffer {
         BlockBuffer::unregistered(zeros(bytes as u64))

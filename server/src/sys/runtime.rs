@@ -305,6 +305,14 @@ impl<M: Send + 'static> Sys for RuntimeSys<M> {
         map_both!(paired!(self, connection), (runtime, connection) => runtime.send(connection, slices))
     }
 
+    fn send_some(
+        &self,
+        connection: &Connection,
+        slices: Vec<Bytes>,
+    ) -> impl Future<Output = io::Result<usize>> + 'static {
+        map_both!(paired!(self, connection), (runtime, connection) => runtime.send_some(connection, slices))
+    }
+
     fn send_file(
         &self,
         connection: &Connection,
@@ -384,6 +392,15 @@ impl<M: Send + 'static> Sys for RuntimeSys<M> {
         blocks: Vec<Block>,
     ) -> impl Future<Output = io::Result<()>> + 'static {
         map_both!(&self.runtime, runtime => runtime.write_blocks(file, position, blocks))
+    }
+
+    fn write_direct(
+        &self,
+        file: &File,
+        position: FilePosition,
+        slices: Vec<Bytes>,
+    ) -> impl Future<Output = io::Result<usize>> + 'static {
+        map_both!(&self.runtime, runtime => runtime.write_direct(file, position, slices))
     }
 
     fn block_buffer(&self, bytes: usize) -> BlockBuffer {

@@ -101,6 +101,17 @@ impl<S: Sys> Transport<S> {
         }
     }
 
+    /// Sends a part of `slices`, perhaps nothing, and returns its size. It does not hold them while it waits.
+    pub(crate) async fn send_some(&self, slices: Vec<Bytes>) -> io::Result<usize> {
+        if self.tls.get().is_none() {
+            return self.sys.send_some(&self.connection, slices).await;
+        }
+        let copy = Bytes::copy_from_slice(slices.first().map_or(&[], |first| first));
+        drop(slices);
+        let bytes = copy.len();
+        self.send(vec![copy]).await.map(|()| bytes)
+    }
+
     /// Sends `len` bytes of a file from `position`, in order with the other sends. It may
     /// [read ahead](Sys::read_ahead) up to `final_end`.
     pub(crate) async fn send_file(

@@ -72,7 +72,7 @@ pub struct SimulatedSys {
 pub struct SimulatedFile {
     pub(crate) inode: Inode,
     writable: bool,
-    /// Opened with [`OpenMode::Blocks`].
+    /// Opened with [`OpenMode::Blocks`] or [`OpenMode::Direct`].
     by_blocks: bool,
     /// Keeps it locked.
     _lock: Option<Arc<()>>,
@@ -484,6 +484,13 @@ impl Sys for SimulatedSys {
         }
     }
 
+    fn send_some(&self, connection: &End, slices: Vec<Bytes>) -> impl Future<Output = io::Result<usize>> + 'static {
+        let offered = slices.concat();
+        let count = self.machine().random.borrow_mut().index(offered.len() + 1);
+        let sent = self.send(connection, vec![Bytes::from(offered).slice(..count)]);
+        async move { sent.await.map(|()| count) }
+    }
+
     fn send_file(
         &self,
         connection: &End,
@@ -514,7 +521,7 @@ impl Sys for SimulatedSys {
     }
 
     fn open(&self, path: PathBuf, mode: OpenMode) -> impl Future<Output = io::Result<SimulatedFile>> + 'static {
-        let by_blocks = mode == OpenMode::Blocks;
+        let by_blocks = matches!(mode, OpenMode::Blocks | OpenMode::Direct);
         let opened = self.clone().opened(Operation::Open(path, mode), mode != OpenMode::Read);
         async move { Ok(SimulatedFile { by_blocks, ..opened.await? }) }
     }
@@ -591,6 +598,26 @@ impl Sys for SimulatedSys {
             let bytes = Bytes::copy_from_slice(bytes_of(&blocks));
             sys.machine().modified.borrow_mut().insert(inode, sys.wall());
             sys.change_off_shard(Operation::WriteBlocks(inode, position_of(position), bytes), SYNC_NS).await
+        }
+    }
+
+    fn write_direct(
+        &self,
+        file: &SimulatedFile,
+        position: FilePosition,
+        slices: Vec<Bytes>,
+    ) -> impl Future<Output = io::Result<usize>> + 'static {
+        let (sys, inode, by_blocks) = (self.clone(), writable(file), file.by_blocks);
+        async move {
+            assert!(by_blocks, "the file was opened for direct writes");
+            let mut bounds = slices.iter().flat_map(|slice| [slice.as_ptr().addr(), slice.len()]);
+            assert!(bounds.all(|bound| bound.is_multiple_of(BLOCK_BYTES)), "a direct write has aligned blocks");
+            assert_eq!(position.0 % BLOCK_BYTES as u64, 0, "a direct write begins at the bounds of a block");
+            let inode = inode?;
+            let bytes = Bytes::from(slices.concat());
+            let count = bytes.len();
+            sys.machine().modified.borrow_mut().insert(inode, sys.wall());
+            sys.change_off_shard(Operation::Write(inode, position_of(position), bytes), SYNC_NS).await.map(|()| count)
         }
     }
 

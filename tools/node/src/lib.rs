@@ -18,15 +18,15 @@ use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 use corelane_server::sys::linux::let_stop_signals_end_the_process;
 use corelane_tools::commands::{
-    acls, bundle, certificates, cluster, configs, consume, delete_records, format, groups, log_dump, offsets, perf,
-    produce, profile, quotas, schemas, topics, transactions, users,
+    acls, bundle, certificates, cluster, configs, consume, delete_records, format, groups, offsets, perf, produce,
+    profile, quotas, schemas, topics, transactions, users,
 };
 use corelane_tools::kafka_tools::{self, ServerStart};
 use corelane_tools::support::failure::exit_code;
 use corelane_tools::support::java_options::apply_kerberos_file;
 
 use crate::command_line::completion;
-use crate::commands::{check, setup, start, tiered, web};
+use crate::commands::{check, log, setup, start, tiered, web};
 
 /// A Kafka-compatible event broker, and the tools to work with one.
 ///
@@ -97,8 +97,8 @@ enum Command {
     /// If --command-config has SASL but no sasl.jaas.config, users log in as themselves. Otherwise there is no
     /// authentication.
     Registry(web::Registry),
-    /// Explain the files of a data directory.
-    Log(log_dump::Log),
+    /// Explain the files of a data directory, or replay its journals.
+    Log(log::Log),
     /// Find causes of latency on this machine.
     ///
     /// Run it as the broker runs: as its user, in its container. The exit status is 0 if nothing costs latency, 1 if

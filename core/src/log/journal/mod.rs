@@ -1,18 +1,22 @@
-//! The format of a journal, which makes the small writes of many strict logs durable together.
+//! The format of a journal, which makes the small writes of many strict logs durable together, and of a tail journal.
 //!
 //! A file has two copies of its header, and then a ring of frames. A frame is one write of whole blocks, and its
 //! entries are copies of writes to segments. `docs/internals/journal.md` says why a replay is correct.
 
+mod gathering;
 mod reading;
 mod ring;
+mod tail;
 #[cfg(test)]
 mod tests;
 
 use zerocopy::big_endian::{I64, U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
+pub use self::gathering::GatheringRing;
 pub use self::reading::{JournalContents, JournalError, read};
 pub use self::ring::{Checkpoint, Frame, Ring};
+pub use self::tail::{TailJournalId, guard_contents};
 use super::names::{FileStage, SegmentFile, SegmentFileKind};
 use crate::base::{FilePosition, Offset, ShardId};
 use crate::limits::BLOCK_BYTES;
@@ -37,6 +41,7 @@ pub fn file_name(ShardId(shard): ShardId) -> String {
 #[must_use]
 pub fn is_file_name(name: &str) -> bool {
     name.strip_prefix(NAME_PREFIX).is_some_and(|shard| shard.parse::<u16>().is_ok())
+        && TailJournalId::of_name(name).is_none()
 }
 
 /// Binds entries to the files of a log. They are replayed only while its folder has an empty file of this name.

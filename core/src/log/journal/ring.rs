@@ -13,21 +13,21 @@ use crate::log::blocks::{Block, block_start, zeros};
 #[derive(Debug)]
 pub struct Ring {
     salt: u64,
-    capacity: u64,
+    pub(super) capacity: u64,
     /// Where the open frame begins.
     head: Checkpoint,
     /// Where the first frame begins that a replay needs.
-    tail: Checkpoint,
+    pub(super) tail: Checkpoint,
     open_bytes: usize,
-    file_end: FilePosition,
+    pub(super) file_end: FilePosition,
 }
 
 /// The start of a frame. The ring can be freed up to there.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Checkpoint {
-    sequence: u64,
     /// Counted over all rounds.
-    position: u64,
+    pub(super) position: u64,
+    pub(super) sequence: u64,
 }
 
 /// A frame to write.
@@ -68,35 +68,63 @@ impl Ring {
         batches: impl Iterator<Item = &'a [u8]> + Clone,
     ) -> bool {
         let batch_bytes: usize = batches.clone().map(<[u8]>::len).sum();
-        let end = self.open_bytes + size_of::<EntryHeader>() + to.folder.len() + batch_bytes;
+        let end = self.open_bytes_with(to, batch_bytes);
         let Some(mut space) = buffer.get_mut(self.open_bytes..end) else { return false };
+        let Some(header) = self.admit(to, batch_bytes) else { return false };
+        put(&mut space, header.as_bytes());
+        put(&mut space, to.folder.as_bytes());
+        batches.for_each(|slice| put(&mut space, slice));
+        true
+    }
+
+    /// The size of the open frame with one more entry.
+    pub(super) fn open_bytes_with(&self, to: Destination<'_>, batch_bytes: usize) -> usize {
+        self.open_bytes + size_of::<EntryHeader>() + to.folder.len() + batch_bytes
+    }
+
+    /// Where the open frame begins if it grows to `end` bytes. `None` if it would overwrite a needed frame.
+    pub(super) fn start_of(&self, end: usize) -> Option<u64> {
         // A frame that would cross the end of the file moves to the start of the next round.
         let crosses = self.head.position % self.capacity + end as u64 > self.capacity;
         let start = if crosses { self.head.position.next_multiple_of(self.capacity) } else { self.head.position };
         if start + end as u64 > self.tail.position + self.capacity {
-            return false;
+            return None;
         }
-        let header = EntryHeader {
+        Some(start)
+    }
+
+    /// Counts an entry in the open frame if the ring has room for it, and returns its header.
+    pub(super) fn admit(&mut self, to: Destination<'_>, batch_bytes: usize) -> Option<EntryHeader> {
+        let end = self.open_bytes_with(to, batch_bytes);
+        self.head.position = self.start_of(end)?;
+        self.open_bytes = end;
+        Some(EntryHeader {
             token: to.token.0.into(),
             segment: to.segment.0.into(),
             position: to.position.0.into(),
             batch_bytes: u32::try_from(batch_bytes).expect("they fit into a frame").into(),
             folder_bytes: u16::try_from(to.folder.len()).expect("it is the name of a file").into(),
-        };
-        put(&mut space, header.as_bytes());
-        put(&mut space, to.folder.as_bytes());
-        batches.for_each(|slice| put(&mut space, slice));
-        self.head.position = start;
-        self.open_bytes = end;
-        true
+        })
     }
 
     /// Completes the open frame in `buffer`, and opens the next. Frames must be written in order, one at a time.
     pub fn seal(&mut self, buffer: &mut [u8]) -> Frame {
+        let used = self.open_bytes;
+        let bytes = used.next_multiple_of(BLOCK_BYTES);
+        let (place, header) = self.end_frame();
+        let zeros = self.grow_to(place.end);
+        let header = FrameHeader { file_bytes: self.file_end.0.into(), ..header };
+        let (frame, padding) = buffer.split_at_mut(bytes).0.split_at_mut(used);
+        padding.fill(0);
+        put_header(frame, header.as_bytes());
+        Frame { zeros, position: place.start, bytes }
+    }
+
+    /// Opens the next frame. Returns the blocks of the one that was open, and its header without the checksum.
+    pub(super) fn end_frame(&mut self) -> (Range<FilePosition>, FrameHeader) {
         let used = std::mem::replace(&mut self.open_bytes, size_of::<FrameHeader>());
         let bytes = used.next_multiple_of(BLOCK_BYTES);
         let position = FilePosition(RING_START as u64 + self.head.position % self.capacity);
-        let zeros = self.grow_to(position.plus(bytes as u64));
         let header = FrameHeader {
             crc: 0.into(),
             bytes: u32::try_from(used).expect("a frame is small").into(),
@@ -104,11 +132,8 @@ impl Ring {
             sequence: self.head.sequence.into(),
             file_bytes: self.file_end.0.into(),
         };
-        let (frame, padding) = buffer.split_at_mut(bytes).0.split_at_mut(used);
-        padding.fill(0);
-        put_header(frame, header.as_bytes());
         self.head = Checkpoint { sequence: self.head.sequence + 1, position: self.head.position + bytes as u64 };
-        Frame { zeros, position, bytes }
+        (position..position.plus(bytes as u64), header)
     }
 
     fn grow_to(&mut self, needed: FilePosition) -> Range<FilePosition> {
@@ -140,22 +165,26 @@ impl Ring {
     /// A copy of the header that says so.
     #[must_use]
     pub fn header(&self, checkpoint: Checkpoint) -> Vec<Block> {
-        let header = FileHeader {
-            crc: 0.into(),
-            magic: MAGIC,
-            version: VERSION.into(),
-            salt: self.salt.into(),
-            first_needed: checkpoint.sequence.into(),
-        };
-        let mut block = zeros(BLOCK_BYTES as u64);
-        put_header(block.as_mut_bytes(), header.as_bytes());
-        block
+        header_block(VERSION, self.salt, checkpoint.sequence)
     }
 
     /// Lets new frames overwrite those before `checkpoint`. Both copies of its header are on the device.
     pub fn free(&mut self, checkpoint: Checkpoint) {
         self.tail = checkpoint;
     }
+}
+
+pub(super) fn header_block(version: u32, salt: u64, first_needed: u64) -> Vec<Block> {
+    let header = FileHeader {
+        crc: 0.into(),
+        magic: MAGIC,
+        version: version.into(),
+        salt: salt.into(),
+        first_needed: first_needed.into(),
+    };
+    let mut block = zeros(BLOCK_BYTES as u64);
+    put_header(block.as_mut_bytes(), header.as_bytes());
+    block
 }
 
 fn put(space: &mut &mut [u8], bytes: &[u8]) {

@@ -25,6 +25,14 @@ pub(super) fn write(page: &mut Page, reports: &Reports, broker_state: u8) {
     for (shard, report) in shards.iter().enumerate() {
         stalls.add(&[("shard", &shard)], report.activity.stalls);
     }
+    let mut logs = page.metric(&n::WRITE_BEHIND_LOGS);
+    for (shard, report) in shards.iter().enumerate() {
+        logs.add(&[("shard", &shard)], report.logs_written_behind);
+    }
+    let mut bytes = page.metric(&n::WRITE_BEHIND_BYTES);
+    for (shard, report) in shards.iter().enumerate() {
+        bytes.add(&[("shard", &shard)], report.bytes_written_behind);
+    }
 
     page.single(&n::CONTROL_CPU_SECONDS, reports.control.activity.cpu_ns as f64 / 1e9);
 

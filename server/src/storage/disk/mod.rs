@@ -3,6 +3,7 @@
 //! All shards share a [`LogDirectory`], which has the health of a directory. Each shard has its own [`Disk`] for it.
 //! The small writes that a start, an election or a deletion needs on a full disk go through [`reserve_file`].
 
+mod behind;
 pub(crate) mod checkpoints;
 mod directories;
 pub(crate) mod failed_sync;
@@ -24,6 +25,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+pub(super) use self::behind::buffered::Buffered;
+pub(crate) use self::behind::buffered::Source;
+pub(super) use self::behind::member::{Member, OnFailure};
+pub(super) use self::behind::tail::{Growth, SegmentTail};
+pub(super) use self::behind::{BehindOptions, WriteBehind};
 pub(crate) use self::checkpoints::{
     Availability, CheckpointOffsets, CheckpointScope, CheckpointTexts, Checkpoints, LogName, LowerEntries,
     RECOVERY_POINTS,
@@ -63,6 +69,8 @@ pub(crate) struct Disk<S: Sys> {
     pub(super) credit: Credit,
     /// `None` if strict topics sync their own segments here.
     pub(super) journal: Option<Rc<Journal<S>>>,
+    /// `None` if plain topics always use the page cache here.
+    pub(super) behind: Option<Rc<WriteBehind<S>>>,
     pub(super) lower_entries: LowerEntries,
     syncs: GroupCommit,
     /// The number of this shard's logs in the directory.
@@ -85,14 +93,17 @@ impl<S: Sys> Disk<S> {
         directories: &LogDirectories,
         id: DiskId,
         journal_bytes: u64,
+        behind: Option<BehindOptions>,
         stages: &Rc<Stages>,
         lower_entries: LowerEntries,
     ) -> Self {
         let directory = &directories[id];
+        let floor = &directory.shared.floor;
         Self {
             id,
-            credit: Credit::new(Arc::clone(&directory.shared.floor), sys.shards()),
+            credit: Credit::new(Arc::clone(floor), sys.shards()),
             journal: directory.uses_journal.then(|| Journal::new(sys, &directory.path, journal_bytes, stages)),
+            behind: behind.map(|options| WriteBehind::new(sys, &directory.path, Arc::clone(floor), options)),
             lower_entries,
             ..Self::of_metadata_log(directories)
         }
@@ -105,6 +116,7 @@ impl<S: Sys> Disk<S> {
             directories: directories.clone(),
             credit: Credit::default(),
             journal: None,
+            behind: None,
             // A start reads and checks every batch of that log, wherever its recovery point is.
             lower_entries: Rc::new(|_, _| Box::pin(std::future::ready(Ok(())))),
             syncs: GroupCommit::default(),
@@ -150,12 +162,13 @@ impl<S: Sys> Disk<S> {
         }
     }
 
-    /// Removes the shard's journal at a stop, after its logs were closed.
+    /// Removes the shard's journals at a stop, after its logs were closed.
     ///
     /// # Errors
-    /// The journal stays for the next start.
+    /// A journal stays for the next start.
     pub(crate) async fn close_journal(&self) -> io::Result<()> {
-        let Some(journal) = &self.journal else { return Ok(()) };
-        journal.close().await
+        let closed = if let Some(behind) = &self.behind { behind.close().await } else { Ok(()) };
+        let Some(journal) = &self.journal else { return closed };
+        journal.close().await.and(closed)
     }
 }

@@ -14,6 +14,7 @@ use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
+use corelane_core::log::PreviousRun;
 
 use super::reserve_file::{Priority, Reserve};
 use crate::sys::Sys;
@@ -81,6 +82,13 @@ impl RunFile {
             text = format!("{}\n{MOUNT}{mount_id}\n", text.trim_end());
         }
         text
+    }
+
+    /// How a run without a clean stop has ended, given the present boot and mount.
+    pub(crate) fn previous(&self, boot_id: &str, mount_id: Option<u64>) -> PreviousRun {
+        let is_remounted = self.mount_id.zip(mount_id).is_some_and(|(before, now)| before != now);
+        let same_boot = !self.boot_id.is_empty() && self.boot_id == boot_id;
+        if same_boot && !is_remounted { PreviousRun::SameBoot } else { PreviousRun::OtherBoot }
     }
 
     /// Reads the file of a data directory.

@@ -8,7 +8,7 @@
 //! | the recovery point | trusted by a start, with every file that describes them |
 //! | durable | synced in their segments |
 //! | persisted | durable, or in a frame of the journal that is on the device |
-//! | written | in the page cache |
+//! | written | in the page cache: in their segments, or in a frame of the tail journal |
 //! | the log's end | admitted |
 
 mod leader_epoch_file;
@@ -59,6 +59,7 @@ pub(super) use self::retention_clock::SharedClock;
 use self::transaction_index::TransactionIndexes;
 pub(super) use self::truncation::{Cut, RemoteFiles};
 pub(super) use self::write::append::WriteError;
+use self::write::behind::Behind;
 use self::write::direct_io::DirectIo;
 use self::write::journaling::Journaling;
 use self::write::reserved_space::ReservedSpace;
@@ -107,6 +108,7 @@ pub(crate) struct LocalLog<S: Sys> {
     is_removal_unsynced: Cell<bool>,
 
     direct_io: DirectIo<S>,
+    behind: Behind<S>,
     reserved_space: ReservedSpace,
     /// Its records may use the reserve file. Tiered logs free space only after a write to their metadata topic.
     takes_reserve: bool,
@@ -143,13 +145,14 @@ impl<S: Sys> LocalLog<S> {
     }
 
     /// Reads bytes of a file of this log. Returns fewer at its end.
-    pub(super) fn read<'a>(
-        &'a self,
-        handle: &'a ReadHandle<S::File>,
+    pub(super) async fn read(
+        &self,
+        handle: &ReadHandle<S::File>,
         position: FilePosition,
         len: usize,
-    ) -> impl Future<Output = io::Result<Bytes>> + 'a {
-        self.sys.read_at(&handle.file, position, len)
+    ) -> io::Result<Bytes> {
+        let buffered = handle.segment.map(|segment| self.buffered(segment, position..position.plus(len as u64)));
+        buffered.unwrap_or_default().read(&self.sys, &handle.file, position, len).await
     }
 
     /// Closes the files that were kept open for a sync, because no sync will follow.

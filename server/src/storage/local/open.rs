@@ -27,6 +27,7 @@ use super::recovery::first_epochs::restore_first_epochs;
 use super::recovery::producer_recovery::restore_batches_of_stop;
 use super::recovery::{RecoveredLog, recover, rewrite_unsynced};
 use super::transaction_index::{IndexLengths, TransactionIndexes};
+use super::write::behind::Behind;
 use super::write::direct_io::DirectIo;
 use super::write::journaling::{Journaling, remove_tokens};
 use super::write::reserved_space::ReservedSpace;
@@ -249,6 +250,7 @@ impl<S: Sys> LocalLog<S> {
         let Opening { sys, shared, options, .. } = *opening;
         let end = FilePosition(log.machine.borrow().active().bytes);
         let durable = log.machine.borrow().durable();
+        let behind = Behind::new(log.machine.borrow().written());
         let this = Self {
             sys: sys.clone(),
             name: log.name,
@@ -265,6 +267,7 @@ impl<S: Sys> LocalLog<S> {
             has_remote_tier: shared.has_remote_tier,
             is_removal_unsynced: Cell::new(false),
             direct_io: DirectIo::new(shared.may_use_direct_io),
+            behind,
             reserved_space: ReservedSpace::default(),
             takes_reserve: options.topic == METADATA_TOPIC,
             was_disk_full: Cell::new(false),

@@ -41,6 +41,8 @@ impl<S: Sys> Writer<S> {
 
     /// Truncates the remains of a failed write in the active segment, and returns the segment's length.
     pub(in crate::storage) async fn truncate_to_written(&self) -> io::Result<u64> {
+        // Order: the file may lack acknowledged records, and the journal may have batches of the failed write.
+        self.leave_tail_journal().await?;
         let log = self.files.active_log();
         let file_bytes = self.sys.len(&log)?;
         // After a failed truncation, the file may be shorter than the partition's state says.

@@ -130,7 +130,8 @@ impl<S: Sys> Frozen<'_, S> {
         self.remove_snapshots_beyond(offset).await?;
         let Some(segment) = segments.get(index) else { return Ok(()) };
         let path = |kind| path_of(self.files.directory(), segment.base, kind);
-        let log = ReadHandle { file: self.files.open(path(SegmentFileKind::Log), OpenMode::Write).await? };
+        let log =
+            ReadHandle { file: self.files.open(path(SegmentFileKind::Log), OpenMode::Write).await?, segment: None };
         let extent =
             Extent { segment: segment.base, visible_bytes: segment.bytes, active: index + 1 == segments.len() };
         let first = self.replacer().find_batch(&log, extent, offset).await?;

@@ -60,11 +60,14 @@ impl<S: Sys> PartitionLog<S> {
         let _maintenance = self.local.maintenance().await;
         self.local.syncs_ended().await;
         self.local.give_up_syncs();
+        // A folder that is only put aside needs its last records. A failing disk must not keep a topic from being deleted.
+        let _failed = self.local.leave_tail_journal().await;
         self.pending.refuse_all(&AppendError::new(for_appends, "the topic was deleted, or its replica has moved"));
         self.acknowledge();
         let root = self.local.files.directory().parent().map(Path::to_owned).unwrap_or_default();
         let deleted = rename_as(&self.sys, &root, &self.topic, self.key.index, fate).await?;
         self.local.files.retry_opening(|| self.sys.sync_directory(root.clone())).await?;
+        self.local.forget_tail_journal();
         Ok(deleted)
     }
 

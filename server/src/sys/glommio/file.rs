@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Once;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use corelane_core::base::FilePosition;
 use corelane_core::limits::BLOCK_BYTES;
 
@@ -79,6 +79,29 @@ pub(super) async fn write_buffer(
         written += count;
     }
     (Ok(()), buffer)
+}
+
+/// One write past the page cache, without a sync.
+pub(super) async fn write_direct(
+    shard: Rc<Shard>,
+    file: File,
+    position: FilePosition,
+    slices: Vec<Bytes>,
+) -> io::Result<usize> {
+    let vector = |slice: &Bytes| libc::iovec { iov_base: slice.as_ptr().cast_mut().cast(), iov_len: slice.len() };
+    let vectors = slices.iter().map(vector).collect();
+    let request = IoRequest::WriteSlices { file, position: position.0, slices, vectors };
+    let (result, request) = Operation::start(&shard, request).await;
+    let IoRequest::WriteSlices { file, slices, .. } = request else {
+        unreachable!("an operation gives back its own request")
+    };
+    if never_ran(&result) {
+        return shard.work(Lane::Device, move || device::write_direct_now(&file, position, &slices)).await;
+    }
+    match result? {
+        0 => Err(io::ErrorKind::WriteZero.into()),
+        count => Ok(count as usize),
+    }
 }
 
 /// Syncs a file's data (fdatasync). Concurrent syncs can share one commit of the file system's journal.

@@ -123,11 +123,15 @@ impl Runtime {
         connection: &Connection,
         slices: Vec<Bytes>,
     ) -> impl Future<Output = io::Result<()>> + 'static {
-        let sender = self.sender(connection);
-        if let Some(budget) = &self.shard.zero_copy_budget {
-            sender.loan.set(budget.lend(&connection.0, &slices));
-        }
-        sending::send(sender, slices)
+        sending::send(self.lending_sender(connection, &slices), slices)
+    }
+
+    pub(super) fn send_some(
+        &self,
+        connection: &Connection,
+        slices: Vec<Bytes>,
+    ) -> impl Future<Output = io::Result<usize>> + 'static {
+        sending::send_once(self.lending_sender(connection, &slices), slices)
     }
 
     pub(super) fn send_file(
@@ -168,6 +172,15 @@ impl Runtime {
         async move { file::write_buffer(shard, file, position, BlockBuffer::unregistered(blocks), bytes).await.0 }
     }
 
+    pub(super) fn write_direct(
+        &self,
+        file: &File,
+        position: FilePosition,
+        slices: Vec<Bytes>,
+    ) -> impl Future<Output = io::Result<usize>> + 'static {
+        file::write_direct(Rc::clone(&self.shard), file.clone(), position, slices)
+    }
+
     pub(super) fn block_buffer(&self, bytes: usize) -> BlockBuffer {
         let mut blocks = zeros(bytes as u64);
         BlockBuffer { registration: Registration::new(&self.shard, &mut blocks), blocks }
@@ -189,6 +202,15 @@ impl Runtime {
 
     pub(super) fn sync_directory(&self, path: PathBuf) -> impl Future<Output = io::Result<()>> + 'static {
         file::sync_directory(Rc::clone(&self.shard), path)
+    }
+
+    /// A sender that lends `slices` to the kernel, if zero-copy sends are on and worth it.
+    fn lending_sender(&self, connection: &Connection, slices: &[Bytes]) -> net::Sender {
+        let sender = self.sender(connection);
+        if let Some(budget) = &self.shard.zero_copy_budget {
+            sender.loan.set(budget.lend(&connection.0, slices));
+        }
+        sender
     }
 
     fn sender(&self, connection: &Connection) -> net::Sender {

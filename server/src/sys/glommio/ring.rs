@@ -82,12 +82,14 @@ pub(super) enum IoRequest {
     Sync { file: File, is_whole: bool },
     /// Write a range of the buffer durably. `position` is that of the buffer's first byte.
     WriteBlocks { file: File, position: u64, buffer: BlockBuffer, range: Range<usize> },
+    /// Write the slices, to which the vectors point, without a sync.
+    WriteSlices { file: File, position: u64, slices: Vec<Bytes>, vectors: Vec<libc::iovec> },
 }
 
 impl IoRequest {
     /// Whether the operation changes a file or the device. Such operations are never cancelled.
     fn is_write(&self) -> bool {
-        matches!(self, Self::WriteBlocks { .. } | Self::Sync { .. })
+        matches!(self, Self::WriteBlocks { .. } | Self::WriteSlices { .. } | Self::Sync { .. })
     }
 
     fn waits_for_device(&self) -> bool {
@@ -556,6 +558,11 @@ fn entry(request: &mut IoRequest) -> squeue::Entry {
             let flags = if *is_whole { FsyncFlags::empty() } else { FsyncFlags::DATASYNC };
             opcode::Fsync::new(Fd(file.as_raw_fd())).flags(flags).build()
         }
+        IoRequest::WriteSlices { file, position, vectors, .. } => {
+            let write = opcode::Writev::new(Fd(file.as_raw_fd()), vectors.as_ptr(), vectors.len() as u32);
+            // ext4 waits for a write that extends its file, so this needs a worker anyway.
+            write.offset(*position).build().flags(squeue::Flags::ASYNC)
+        }
         IoRequest::WriteBlocks { file, position, buffer, range } => {
             let rest = &bytes_of(buffer.first(range.end))[range.start..];
             let len = u32::try_from(rest.len()).unwrap_or(i32::MAX as u32);
@@ -613,7 +620,8 @@ fn take_bytes(
         | IoRequest::Connect { .. }
         | IoRequest::Readable { .. }
         | IoRequest::Sync { .. }
-        | IoRequest::WriteBlocks { .. } => {}
+        | IoRequest::WriteBlocks { .. }
+        | IoRequest::WriteSlices { .. } => {}
     }
 }
 

@@ -3,10 +3,11 @@
 //! Syncs and synchronous writes go through libc, which rustix bypasses.
 //! tests/harness/slow_syncs.c intercepts them there.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::os::fd::AsRawFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use bytes::Bytes;
 use corelane_core::base::FilePosition;
 use corelane_core::limits::BLOCK_BYTES;
 use corelane_core::log::blocks::{Block, bytes_of};
@@ -89,6 +90,13 @@ pub(crate) fn write_blocks_now(file: &File, position: FilePosition, blocks: &[Bl
         rest = &rest[count..];
     }
     Ok(())
+}
+
+/// One write past the page cache, without a sync.
+pub(crate) fn write_direct_now(file: &File, position: FilePosition, slices: &[Bytes]) -> io::Result<usize> {
+    let vectors = Vec::from_iter(slices.iter().map(|slice| IoSlice::new(slice)));
+    let count = uninterrupted(|| Ok(rustix::io::pwritev(file.as_std(), &vectors, position.0)?))?;
+    if count == 0 { Err(io::ErrorKind::WriteZero.into()) } else { Ok(count) }
 }
 
 /// Retries a call after EINTR.

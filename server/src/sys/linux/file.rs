@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use bytes::{Buf, Bytes, BytesMut};
 use corelane_core::base::{FilePosition, Timestamp};
 use corelane_core::limits::{APPEND_BYTES_MAX, BLOCK_BYTES, QUEUED_CLOSES_MAX};
-use rustix::fs::{AtFlags, Stat, StatxFlags, fstat, statx};
-use rustix::io::{pwrite, pwritev, retry_on_intr};
+use rustix::fs::{AtFlags, FallocateFlags, FsWord, Stat, StatxFlags, fallocate, fstat, fstatfs, statx};
+use rustix::io::{Errno, pwrite, pwritev, retry_on_intr};
 
 use super::direct_reads::Readers;
 use super::page_cache::{by_cachestat, by_mincore, is_resident};
@@ -134,15 +134,40 @@ fn open_now(path: &Path, mode: OpenMode, workers: Arc<Workers>) -> io::Result<Fi
         OpenMode::Write => options.write(true),
         OpenMode::Create => options.write(true).create(true),
         OpenMode::CreateNew => options.write(true).create_new(true),
-        OpenMode::Blocks => options.write(true).custom_flags(libc::O_DIRECT),
+        OpenMode::Blocks | OpenMode::Direct => options.write(true).custom_flags(libc::O_DIRECT),
     };
-    let file = File::new(options.open(path)?, workers);
+    let file = match options.open(path) {
+        Err(error) if mode == OpenMode::Direct && error.kind() == io::ErrorKind::InvalidInput => {
+            Err(no_direct_writes())
+        }
+        opened => Ok(File::new(opened?, workers)),
+    }?;
     match mode {
         OpenMode::Read => {}
         OpenMode::Write | OpenMode::Create | OpenMode::CreateNew => preallocation::track(&file),
         OpenMode::Blocks => check_alignment(&file)?,
+        OpenMode::Direct => check_direct_writes(&file)?,
     }
     Ok(file)
+}
+
+/// Admits only file systems that write in place, and whose `fallocate` both reserves and waits for direct writes.
+fn check_direct_writes(file: &File) -> io::Result<()> {
+    const EXT4_SUPER_MAGIC: FsWord = 0xEF53;
+    /// It passes these calls on to its upper file system.
+    const OVERLAYFS_SUPER_MAGIC: FsWord = 0x794C_7630;
+    let known = [EXT4_SUPER_MAGIC, preallocation::XFS_SUPER_MAGIC, OVERLAYFS_SUPER_MAGIC];
+    if !known.contains(&fstatfs(file.as_std())?.f_type) || !(1..=BLOCK_BYTES).contains(&direct_alignment(file)) {
+        return Err(no_direct_writes());
+    }
+    match fallocate(file.as_std(), FallocateFlags::KEEP_SIZE, 0, 1) {
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => Err(no_direct_writes()),
+        reserved => Ok(reserved?),
+    }
+}
+
+fn no_direct_writes() -> io::Error {
+    io::Error::new(io::ErrorKind::Unsupported, "write-behind needs ext4 or XFS, with direct I/O and extents")
 }
 
 /// The alignment that direct I/O needs; 0 if the file system states none.

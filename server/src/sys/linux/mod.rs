@@ -5,6 +5,7 @@
 pub(super) mod address;
 mod btrfs;
 pub(crate) mod cgroup;
+pub(super) mod chunks;
 pub(super) mod clock;
 pub(super) mod cores;
 pub(super) mod device;

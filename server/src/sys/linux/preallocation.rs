@@ -19,7 +19,7 @@ use super::workers::lock;
 
 /// XFS preallocates at least this much. A smaller surplus is the rest of a block, or the file's extent tree.
 const PREALLOCATION_BYTES_MIN: u64 = 64 * 1024;
-const XFS_SUPER_MAGIC: rustix::fs::FsWord = 0x5846_5342;
+pub(super) const XFS_SUPER_MAGIC: rustix::fs::FsWord = 0x5846_5342;
 /// The unit of `st_blocks`.
 const STAT_BLOCK_BYTES: u64 = 512;
 /// Marks a file that has ever had an `fallocate`. XFS does not take its blocks back.

@@ -60,6 +60,16 @@ pub(crate) async fn send(outlet: impl Outlet, mut slices: Vec<Bytes>) -> io::Res
     }
 }
 
+/// See [`Sys::send_some`](crate::sys::Sys::send_some).
+pub(crate) async fn send_once(outlet: impl Outlet, slices: Vec<Bytes>) -> io::Result<usize> {
+    let sent = outlet.send_some(&slices).await;
+    drop(slices);
+    match sent {
+        Ok(sent) => Ok(sent),
+        Err(error) => wait_or_fail(&outlet, error).await.map(|()| 0),
+    }
+}
+
 /// Sends `len` bytes of a file from `position`.
 pub(crate) async fn send_file<O: Outlet>(outlet: O, file: File, position: FilePosition, len: u32) -> io::Result<()> {
     let mut position = position.0;

@@ -110,6 +110,14 @@ impl Runtime {
         sending::send(self.sender(connection), slices)
     }
 
+    pub(super) fn send_some(
+        &self,
+        connection: &Connection,
+        slices: Vec<Bytes>,
+    ) -> impl Future<Output = io::Result<usize>> + 'static {
+        sending::send_once(self.sender(connection), slices)
+    }
+
     pub(super) fn send_file(
         &self,
         connection: &Connection,
@@ -140,6 +148,15 @@ impl Runtime {
         blocks: Vec<Block>,
     ) -> impl Future<Output = io::Result<()>> + 'static {
         self.shard.resources.with_file(file, move |file| device::write_blocks_now(file, position, &blocks))
+    }
+
+    pub(super) fn write_direct(
+        &self,
+        file: &File,
+        position: FilePosition,
+        slices: Vec<Bytes>,
+    ) -> impl Future<Output = io::Result<usize>> + 'static {
+        self.shard.resources.with_file(file, move |file| device::write_direct_now(file, position, &slices))
     }
 
     pub(super) fn write_buffer(

@@ -505,7 +505,9 @@ impl Disk {
             (Some(inode), _) if self.names.is_directory(inode) => Err(io::ErrorKind::IsADirectory.into()),
             (Some(_), OpenMode::CreateNew) => Err(io::ErrorKind::AlreadyExists.into()),
             (Some(inode), _) => Ok(inode),
-            (None, OpenMode::Read | OpenMode::Write | OpenMode::Blocks) => Err(io::ErrorKind::NotFound.into()),
+            (None, OpenMode::Read | OpenMode::Write | OpenMode::Blocks | OpenMode::Direct) => {
+                Err(io::ErrorKind::NotFound.into())
+            }
             (None, OpenMode::Create | OpenMode::CreateNew) => Ok(self.names.make(name, false)),
         }
     }

@@ -7,37 +7,30 @@ mod index;
 mod metadata;
 mod segment;
 
-use std::path::{Path, PathBuf};
+use std::ffi::OsString;
+use std::path::{Path, PathBuf, absolute};
 
-use clap::{Args, Subcommand};
+use clap::Args;
 use corelane_core::compact::CompactSort;
 use corelane_core::log::cut_file::CutFile;
+use corelane_core::log::journal::{TailJournalId, Token};
 use corelane_core::log::names::parse_metadata_snapshot_name;
 use corelane_core::log::{SegmentFile, SegmentFileKind};
 
 use self::decoder::Decoder;
 use crate::support::failure::{Failure, first_of};
-use crate::support::output::{OutputArguments, line};
+use crate::support::output::{OutputArguments, line, note};
 
-/// Arguments of `corelane log`.
+/// Arguments of `corelane log dump`.
 #[derive(Args, Debug)]
-pub struct Log {
-    #[command(subcommand)]
-    action: Action,
-}
-
-#[derive(Debug, Subcommand)]
-enum Action {
-    /// Explain files of a data directory. Nothing is written; a broker may be running.
-    Dump {
-        /// Files, or partition directories to dump all files of.
-        #[arg(value_name = "FILE", required = true)]
-        files: Vec<PathBuf>,
-        #[command(flatten)]
-        options: DumpOptions,
-        #[command(flatten)]
-        output: OutputArguments,
-    },
+pub struct Dump {
+    /// Files, or partition directories to dump all files of.
+    #[arg(value_name = "FILE", required = true)]
+    files: Vec<PathBuf>,
+    #[command(flatten)]
+    options: DumpOptions,
+    #[command(flatten)]
+    output: OutputArguments,
 }
 
 /// Selects the parts of a segment to print. The options are those of kafka-dump-log.sh.
@@ -101,9 +94,9 @@ impl DumpOptions {
     }
 }
 
-impl Log {
+impl Dump {
     pub fn run(&self) -> Result<(), Failure> {
-        let Action::Dump { files, options, output } = &self.action;
+        let Self { files, options, output } = self;
         let mut all = Vec::new();
         for file in files {
             match file.is_dir() {
@@ -159,8 +152,25 @@ impl Kind {
     }
 }
 
+/// Says so if the log in a folder is written behind. Its last segment may then end within a batch, before its indexes.
+fn warn_of_tail_journal(folder: &Path) {
+    let journal_of = |name: OsString| TailJournalId::of_token(Token::of(SegmentFile::parse(name.to_str()?)?)?);
+    let mut entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    if let Some(journal) = entries.find_map(|entry| journal_of(entry.file_name())) {
+        note(format!(
+            "corelane: the last segment of {} may lack its newest records, which are in {}. If the broker has \
+             crashed, `corelane log replay` on the data directory adds them.",
+            folder.display(),
+            journal.folder()
+        ));
+    }
+}
+
 /// Dumps each file. Fails at the end if one is damaged or cannot be read.
 pub(crate) fn dump(files: &[PathBuf], options: &DumpOptions, json: bool) -> Result<(), Failure> {
+    let mut folders = Vec::from_iter(files.iter().filter_map(|file| absolute(file).ok()?.parent().map(Path::to_owned)));
+    folders.dedup();
+    folders.iter().for_each(|folder| warn_of_tail_journal(folder));
     let mut failures = Vec::new();
     for path in files {
         if !json {

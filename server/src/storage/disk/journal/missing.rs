@@ -14,9 +14,10 @@ use std::path::Path;
 
 use corelane_core::limits::FILES_AT_ONCE_MAX;
 use corelane_core::log::PreviousRun;
-use corelane_core::log::journal::{Token, file_name};
+use corelane_core::log::journal::{TailJournalId, Token, file_name};
 use corelane_core::log::names::{DirectoryStage, PartitionDirectory, SegmentFile};
 
+use crate::storage::disk::run_file::RunFile;
 use crate::storage::disk::segment_files::remove_all;
 use crate::sys::{DirectoryEntry, OpenMode, Sys};
 use crate::task_sync::for_each_at_most;
@@ -24,7 +25,8 @@ use crate::task_sync::for_each_at_most;
 /// The file in a data directory with which an operator accepts the loss of its journals, for one start.
 pub(super) const ACCEPTANCE: &str = "accept-journal-loss";
 
-/// Removes all tokens from the folders among `names`, once the journals are `replayed`.
+/// Removes all tokens from the folders among `names`, once the journals are `replayed`. Returns how the logs must be
+/// recovered.
 ///
 /// # Errors
 /// The disk fails, or a journal is missing that may have had the only copy of records. No token is removed then.
@@ -32,14 +34,28 @@ pub(super) async fn settle_tokens<S: Sys>(
     sys: &S,
     root: &Path,
     names: &[DirectoryEntry],
-    replayed: &[&str],
-    previous: PreviousRun,
-) -> io::Result<()> {
+    replayed: &[String],
+    mut previous: PreviousRun,
+) -> io::Result<PreviousRun> {
     let mut found = find_tokens(sys, root, names).await?;
     let is_accepted = names.iter().any(|entry| entry.name == ACCEPTANCE);
     let holders = found.values().filter(|tokens| !tokens.is_empty()).count();
-    let missing_journal =
-        |token: &Token| token.shard().map(file_name).filter(|name| !replayed.contains(&name.as_str()));
+    let missing_journal = |token: &Token| token.shard().map(file_name).filter(|name| !replayed.contains(name));
+    let missing_tail = |token: &Token| missing_journal(token).and(TailJournalId::of_token(*token));
+    let mut lacking = found.iter().filter_map(|(folder, tokens)| Some((folder, tokens.iter().find_map(missing_tail)?)));
+    if let Some((folder, id)) = lacking.next() {
+        if !is_accepted {
+            return Err(refusal(
+                root,
+                &format!("{}/{}", id.folder(), TailJournalId::FILE),
+                folder,
+                lacking.count() + 1,
+            ));
+        }
+        // Order: segments end anywhere, and other files are ahead of them. Later starts must know that without the tokens.
+        RunFile { boot_id: String::new(), ..RunFile::read(sys, root).await? }.write(sys, root).await?;
+        previous = PreviousRun::OtherBoot;
+    }
     let mut orphans =
         found.iter().filter_map(|(folder, tokens)| Some((folder, tokens.iter().find_map(missing_journal)?)));
     let may_lack_records = previous == PreviousRun::OtherBoot;
@@ -70,6 +86,7 @@ pub(super) async fn settle_tokens<S: Sys>(
         sys.sync_directory(folder).await
     })
     .await
+    .map(|()| previous)
 }
 
 /// Whether the log in a folder may lack records, because the loss of its journal was accepted.

@@ -1,20 +1,24 @@
 //! Copies the entries of journals into their segments, at a start and before any log is recovered.
 //!
 //! An entry names bytes at a position, so a replay needs neither the metadata nor the shards of the last run. A start
-//! that is interrupted simply repeats it. The replay also runs after `kill -9`: the segments are complete in the page
-//! cache then, but the journal may be their only copy on the device.
+//! that is interrupted simply repeats it. After `kill -9`, a journal may be the only copy on the device, and a tail
+//! journal the only copy at all.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
+use corelane_core::base::FilePosition;
+use corelane_core::compact::CompactCollect;
 use corelane_core::limits::FILES_AT_ONCE_MAX;
-use corelane_core::log::journal::{self, Destination, JournalContents};
+use corelane_core::log::journal::{self, Destination, JournalContents, TailJournalId};
 use corelane_core::log::{PreviousRun, SegmentFileKind};
 
 use super::is_missing;
 use super::missing::{ACCEPTANCE, settle_tokens};
+use crate::storage::disk::behind::files as tail_files;
 use crate::storage::disk::folders::PARTITION_METADATA;
 use crate::storage::disk::reserve_file::{Priority, Reserve};
 use crate::storage::disk::segment_files::{path_of, remove_all};
@@ -24,7 +28,18 @@ use crate::task_sync::for_each_at_most;
 /// An entry as [`journal::read`] returns it: its destination, and the bytes to write there.
 type Entry<'a> = (Destination<'a>, &'a [u8]);
 
-/// Replays and removes the journals among the `names` of a data directory.
+/// The kind of a journal, and how whole it must be.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Strict,
+    /// A tail journal whose page cache has survived.
+    Tail,
+    /// A tail journal after another boot. A loss of power may have left any of its pages in an earlier state.
+    TornTail,
+}
+
+/// Replays and removes the journals among the `names` of a data directory. Returns how the logs must be recovered,
+/// which differs from `previous` if the loss of a tail journal was accepted.
 ///
 /// # Errors
 /// The disk fails, or a journal is damaged or missing. The journals stay, and no log of the directory may be opened.
@@ -32,41 +47,53 @@ pub(crate) async fn replay_all<S: Sys>(
     sys: &S,
     root: &Path,
     names: &[DirectoryEntry],
-    previous: PreviousRun,
-) -> io::Result<()> {
+    mut previous: PreviousRun,
+) -> io::Result<PreviousRun> {
     let all = || names.iter().map(|entry| &entry.name);
     let mut used: Vec<&String> = all().filter(|name| journal::is_file_name(name)).collect();
+    let tails: BTreeSet<_> = all().filter_map(|name| TailJournalId::of_name(name)).collect_set();
+    let named =
+        |name: &str, error: io::Error| io::Error::new(error.kind(), format!("{name} cannot be replayed: {error}"));
+    // The names by which tokens know the journals.
     let mut replayed = Vec::new();
     for name in used.iter().copied() {
-        let named = |error: io::Error| io::Error::new(error.kind(), format!("{name} cannot be replayed: {error}"));
-        if replay(sys, root, name).await.map_err(named)? {
-            replayed.push(name.as_str());
+        if replay(sys, root, &root.join(name), Kind::Strict).await.map_err(|error| named(name, error))? {
+            replayed.push(name.clone());
+        }
+    }
+    let kind = if previous == PreviousRun::SameBoot { Kind::Tail } else { Kind::TornTail };
+    for id in tails.iter().copied() {
+        let path = tail_files::journal_path(root, id);
+        if replay(sys, root, &path, kind).await.map_err(|error| named(&id.folder(), error))? {
+            replayed.push(id.guard());
         }
     }
     // Order: every segment is synced, and no token may outlive its journal. A clean stop leaves none.
-    if previous != PreviousRun::Stopped || !used.is_empty() {
-        settle_tokens(sys, root, names, &replayed, previous).await?;
+    if previous != PreviousRun::Stopped || !used.is_empty() || !tails.is_empty() {
+        previous = settle_tokens(sys, root, names, &replayed, previous).await?;
+    }
+    for id in tails {
+        tail_files::remove(sys, root, id).await?;
     }
     used.extend(all().filter(|name| *name == ACCEPTANCE));
     if used.is_empty() {
-        return Ok(());
+        return Ok(previous);
     }
     remove_all(sys, used.into_iter().map(|name| root.join(name))).await?;
-    sys.sync_directory(root.to_owned()).await
+    sys.sync_directory(root.to_owned()).await.map(|()| previous)
 }
 
 /// Replays one journal. Returns false if the file is too short to have had tokens: its creation was interrupted, or it
 /// has lost its content.
-async fn replay<S: Sys>(sys: &S, root: &Path, name: &str) -> io::Result<bool> {
-    let path = root.join(name);
-    let file = sys.read_file(path.clone()).await?.unwrap_or_default();
+async fn replay<S: Sys>(sys: &S, root: &Path, path: &Path, kind: Kind) -> io::Result<bool> {
+    let file = sys.read_file(path.to_owned()).await?.unwrap_or_default();
     let JournalContents { entries, error } = journal::read(&file);
     let segments = entries
         .chunk_by(|(a, _), (b, _)| a.folder == b.folder && a.token == b.token && a.segment == b.segment)
         .collect();
     let replayed = Cell::new(0);
     let failure = RefCell::new(None);
-    let replay_one = async |entries: &[Entry<'_>]| match replay_segment(sys, root, &file, entries).await {
+    let replay_one = async |entries: &[Entry<'_>]| match replay_segment(sys, root, &file, entries, kind).await {
         Ok(count) => replayed.update(|all| all + count),
         Err(error) => {
             drop(failure.replace(Some(io::Error::new(error.kind(), format!("{}: {error}", entries[0].0.folder)))))
@@ -77,9 +104,10 @@ async fn replay<S: Sys>(sys: &S, root: &Path, name: &str) -> io::Result<bool> {
         let message = format!("{error}. Keep this journal, which has acknowledged records, and repair the cause");
         return Err(io::Error::new(error.kind(), message));
     }
-    if let Some(error) = error {
+    if let Some(error) = error.filter(|_| kind != Kind::TornTail) {
+        let logs = if kind == Kind::Strict { "After a loss of power, strict topics" } else { "Busy logs" };
         return Err(io::Error::other(format!(
-            "{error}. After a loss of power, strict topics may lack acknowledged records that only this file had. \
+            "{error}. {logs} may lack acknowledged records that only this file had. \
              Restore the file. To go on without them, move it away and create the empty file {ACCEPTANCE} in its place; \
              a broker fetches them from the other replicas"
         )));
@@ -91,7 +119,13 @@ async fn replay<S: Sys>(sys: &S, root: &Path, name: &str) -> io::Result<bool> {
 }
 
 /// Writes and syncs the entries of one segment. Returns how many of them were still valid.
-async fn replay_segment<S: Sys>(sys: &S, root: &Path, journal: &Bytes, entries: &[Entry<'_>]) -> io::Result<usize> {
+async fn replay_segment<S: Sys>(
+    sys: &S,
+    root: &Path,
+    journal: &Bytes,
+    entries: &[Entry<'_>],
+    kind: Kind,
+) -> io::Result<usize> {
     let Destination { folder, token, segment, .. } = entries[0].0;
     let folder = root.join(folder);
     if is_missing(sys, folder.join(PARTITION_METADATA)).await {
@@ -107,10 +141,20 @@ async fn replay_segment<S: Sys>(sys: &S, root: &Path, journal: &Bytes, entries: 
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => return Ok(0),
         log => log?,
     };
+    if kind != Kind::Strict {
+        // Order: this waits for a direct write of the killed process. A truncation would give up the reserved space.
+        let drain = || sys.reserve(&log, FilePosition(0), 1);
+        Reserve::beside(sys, &folder, Priority::MetadataLog).write(drain).await?;
+    }
     let mut replayed = 0;
     for run in entries.chunk_by(|(a, bytes), (b, _)| a.position.plus(bytes.len() as u64) == b.position) {
         let position = run[0].0.position;
         if position.0 > sys.len(&log)? {
+            if kind == Kind::Tail {
+                return Err(io::Error::other(format!(
+                    "segment {segment} ends before byte {position}, where its records in the journal begin"
+                )));
+            }
             tracing::warn!(folder = %folder.display(), segment = segment.0, position = position.0,
                 "a segment ends before its entries in the journal begin, so they cannot be replayed");
             break;

@@ -58,6 +58,7 @@ impl<S: Sys> Pass<'_, S> {
     pub(super) async fn run(&self, cleanable: Cleanable, limits: CleaningLimits) -> Result<(), PassError> {
         // Order: the cleaned segments get the names of those that entries refer to.
         let revoked = self.local.revoke_entries().await;
+        let revoked = revoked.and(self.local.leave_tail_journal().await);
         self.check_interrupted()?;
         revoked.map_err(PassError::Failed)?;
         self.maintenance.remove_snapshots_below(cleanable.end).await?;

@@ -17,6 +17,7 @@ use corelane_core::record::header::HEADER_BYTES;
 
 use super::tail_cache::Cached;
 use super::{ReadHandle, StoredBatches};
+use crate::storage::disk::Buffered;
 use crate::storage::local::locks::Segments;
 use crate::sys::Sys;
 
@@ -40,6 +41,7 @@ pub(crate) enum Place<File> {
 pub(crate) struct BatchList<File> {
     file: Option<File>,
     cached: Cached,
+    buffered: Buffered,
     /// Downloaded batches, which take the place of the file.
     remote: Option<Bytes>,
     /// The batches are being downloaded, and the list is empty.
@@ -66,6 +68,7 @@ impl<File> BatchList<File> {
         Self {
             file: None,
             cached: Cached::No,
+            buffered: Buffered::default(),
             remote: None,
             is_pending: false,
             batches: Vec::new(),
@@ -108,7 +111,8 @@ impl<File> BatchList<File> {
             ),
             // The walk over the headers has brought the batches into the page cache, so nothing is read ahead.
             None => {
-                Place::Local(StoredBatches { file: self.file?, position, final_end: position, cached: self.cached })
+                let Self { file, cached, buffered, .. } = self;
+                Place::Local(StoredBatches { file: file?, position, final_end: position, cached, buffered })
             }
         };
         (bytes > 0).then_some((place, bytes))
@@ -205,6 +209,7 @@ impl<S: Sys> Segments<S> {
             };
             let behind_bytes = extent.visible_bytes.saturating_sub(first.position.0);
             self.note_reader(behind_bytes);
+            self.note_read(from);
             let cached = self.cached(extent.segment, &file, first.position, behind_bytes);
             // Only a log's first segment may begin within a batch.
             let lowest = if extent.segment > self.machine.borrow().local_start() { extent.segment } else { Offset(0) };
@@ -243,7 +248,8 @@ impl<S: Sys> Segments<S> {
                 let aborted = self.aborted(extent.segment, from, list.end).await?;
                 list.mark_aborted(&aborted);
             }
-            return Ok(BatchList { file: Some(file.file), cached, position: first.position, ..list });
+            let buffered = self.buffered(extent.segment, first.position..last);
+            return Ok(BatchList { file: Some(file.file), cached, buffered, position: first.position, ..list });
         }
         list.skip_to(visible_end);
         Ok(list)

@@ -12,6 +12,7 @@ pub(super) mod tail_cache;
 pub(super) mod times;
 
 use std::io;
+use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::{FilePosition, Offset, Timestamp};
@@ -20,11 +21,17 @@ use corelane_core::log::names::SegmentFileKind;
 use self::tail_cache::{Cached, PlannedRead, TailCache};
 use super::LocalLog;
 use super::locks::Segments;
+use crate::storage::disk::{Buffered, Source};
 use crate::sys::{OpenMode, Sys};
+
+/// One send takes no more from tail buffers.
+const SENT_AT_ONCE_BYTES: usize = 256 * 1024;
 
 /// An open file of a log. Other layers can read it only through [`LocalLog::read`].
 pub(in crate::storage) struct ReadHandle<File> {
     pub(super) file: File,
+    /// Set for a `.log` whose end may be only in tail buffers.
+    pub(super) segment: Option<Offset>,
 }
 
 /// The place of batches that a lookup has found. Any shard can read them, also after their segment is removed.
@@ -33,6 +40,7 @@ pub struct StoredBatches<File> {
     position: FilePosition,
     final_end: FilePosition,
     cached: Cached,
+    buffered: Buffered,
 }
 
 impl<File> StoredBatches<File> {
@@ -56,31 +64,36 @@ impl<File> StoredBatches<File> {
     ) -> io::Result<Bytes> {
         match cache.read(&self.cached, self.position, len) {
             Some(bytes) => Ok(bytes),
-            None => sys.read_at(&self.file, self.position, len).await,
+            None => self.buffered.read(sys, &self.file, self.position, len).await,
         }
     }
 
-    /// The file, for `sendfile`.
-    pub(crate) fn into_file(self) -> File {
-        self.file
+    /// Where the first bytes of a range of the batches are now.
+    pub(crate) fn source(&self, range: Range<FilePosition>) -> Source {
+        self.buffered.source(range, SENT_AT_ONCE_BYTES)
     }
 
-    /// Whether memory had the batches when they were found.
+    /// The file, for the parts whose [source](Self::source) it is.
+    pub(crate) fn file(&self) -> &File {
+        &self.file
+    }
+
+    /// Whether the tail cache had the batches when they were found.
     pub(crate) fn was_cached(&self) -> bool {
         !matches!(self.cached, Cached::No)
     }
 
-    /// Makes later reads use the file, and frees a lent copy.
+    /// Makes later reads bypass the tail cache, and frees a lent copy.
     pub(crate) fn forget_cached(&mut self) {
         self.cached = Cached::No;
     }
 
-    /// A clone that reads from the file, and not from memory.
+    /// A clone that bypasses the tail cache.
     pub(crate) fn uncached(&self) -> Self
     where
         File: Clone,
     {
-        Self { file: self.file.clone(), cached: Cached::No, ..*self }
+        Self { file: self.file.clone(), cached: Cached::No, buffered: self.buffered.clone(), ..*self }
     }
 }
 
@@ -109,7 +122,7 @@ impl TailCache {
 impl<S: Sys> Segments<S> {
     /// Opens the `.log` of the segment at `base`.
     pub(in crate::storage) async fn open(&self, base: Offset) -> io::Result<ReadHandle<S::File>> {
-        Ok(ReadHandle { file: self.files.segment_file(base, SegmentFileKind::Log).await? })
+        Ok(ReadHandle { file: self.files.segment_file(base, SegmentFileKind::Log).await?, segment: Some(base) })
     }
 
     /// The time of the last write to a segment.
@@ -121,9 +134,10 @@ impl<S: Sys> Segments<S> {
 impl<S: Sys> LocalLog<S> {
     /// Opens any file in the log's folder for a copy, and does not keep it open. `None` if it is gone.
     pub(in crate::storage) async fn open_for_copy(&self, name: &str) -> io::Result<Option<ReadHandle<S::File>>> {
+        self.store_tail().await?;
         match self.files.open(self.files.directory().join(name), OpenMode::Read).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            opened => Ok(Some(ReadHandle { file: opened? })),
+            opened => Ok(Some(ReadHandle { file: opened?, segment: None })),
         }
     }
 

@@ -60,6 +60,7 @@ impl<S: Sys> Segments<S> {
         if stable.is_some_and(|stable| stable.offset <= offset) {
             return Ok(None);
         }
+        self.note_read(offset);
         let mut next = Some(extent);
         let mut is_first = true;
         while let Some(extent) = next {
@@ -96,7 +97,8 @@ impl<S: Sys> Segments<S> {
                 };
                 let goes_on = later.is_some_and(|later| stable.is_none_or(|stable| later < stable.offset));
                 let cached = self.cached(segment, &file, position, whole_bytes);
-                let batches = StoredBatches { file: file.file, position, final_end: end, cached };
+                let buffered = self.buffered(segment, position..position.plus(whole_bytes));
+                let batches = StoredBatches { file: file.file, position, final_end: end, cached, buffered };
                 let range = Range { batches, bytes, whole_bytes, first_bytes: batch.end.0 - position.0 };
                 return Ok(Some(FoundRange { range, goes_on, aborted }));
             }

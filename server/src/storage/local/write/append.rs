@@ -16,7 +16,7 @@ use crate::sys::{Class, Sys};
 pub(in crate::storage) enum WriteError {
     /// The named step failed. Earlier records are intact, so the log can be opened again.
     Recoverable(&'static str, io::Error),
-    /// Any part of the log's last block may have been overwritten.
+    /// Any part of the log's last block may have been overwritten, or the segment lacks acknowledged records.
     Torn(io::Error),
 }
 
@@ -40,12 +40,23 @@ impl<S: Sys> Writer<S> {
         on_written: impl FnOnce(Monotonic, bool),
     ) -> Result<(), WriteError> {
         assert_eq!(position.0, self.machine.borrow().written_bytes(), "a write continues the last one");
-        self.tail.note_write(self.machine.borrow().active().base, position, bytes, batches);
-        let uses_journal = self.chooses_journal(bytes);
+        let tail = self.behind.tail();
+        let is_wanted = self.wants_behind(bytes, tail.is_some());
+        let is_behind = match tail.or_else(|| is_wanted.then(|| self.begin_tail(position)).flatten()) {
+            Some(tail) => self.write_behind(&tail, is_wanted, position, batches, bytes).await?,
+            None => false,
+        };
+        if is_behind {
+            self.tail.forget();
+        } else {
+            self.tail.note_write(self.machine.borrow().active().base, position, bytes, batches);
+        }
+        let uses_journal = !is_behind && self.chooses_journal(bytes);
         if uses_journal && self.lacks_token() {
             self.create_token().await;
         }
-        let is_durable = self.write_at_end(position, batches, !uses_journal && self.uses_direct_io()).await?;
+        let is_durable =
+            !is_behind && self.write_at_end(position, batches, !uses_journal && self.uses_direct_io()).await?;
         // Order: a reader of committed data searches the transaction index as soon as it sees that a marker has ended
         // its transaction.
         self.write_aborted().await.map_err(|error| WriteError::Recoverable("write of aborted transactions", error))?;
@@ -69,7 +80,7 @@ impl<S: Sys> Writer<S> {
         } else if !uses_journal && self.has_reached_flush_messages() {
             self.request_sync();
         }
-        if !is_durable {
+        if !is_durable && !is_behind {
             self.start_writeback(position.plus(bytes as u64), written);
         }
         if is_much_unsynced || self.index_is_due() {

@@ -50,6 +50,10 @@ impl<S: Sys> DirectIo<S> {
         Self { is_allowed: Cell::new(is_allowed), file: RefCell::default() }
     }
 
+    pub(super) fn is_open(&self) -> bool {
+        self.file.borrow().is_some()
+    }
+
     /// Closes the file once nothing writes to it. Returns true if a file was open.
     pub(in crate::storage::local) async fn close(&self) -> bool {
         let Some(file) = self.file.take() else { return false };

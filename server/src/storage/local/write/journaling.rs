@@ -223,6 +223,7 @@ impl<S: Sys> LocalLog<S> {
 impl<S: Sys> SoleWriter<'_, S> {
     /// Syncs the entries and removes the tokens (rule 2) before a truncation, a move or a clean stop.
     pub(in crate::storage) async fn revoke_entries_at_once(&self) -> io::Result<()> {
+        self.leave_tail_journal().await?;
         let tokens = self.journaling.token_files.borrow().clone();
         if !tokens.is_empty() {
             self.sync_written().await.inspect_err(|error| self.report_failed_sync(error))?;

@@ -1,6 +1,7 @@
 //! Writes the records of a log, and makes them durable.
 
 pub(super) mod append;
+pub(super) mod behind;
 pub(super) mod direct_io;
 pub(super) mod journaling;
 pub(super) mod reserved_space;

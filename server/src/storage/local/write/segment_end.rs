@@ -56,6 +56,7 @@ impl<S: Sys> Writer<S> {
             // The log is fenced or closed, and refuses the batches that wait.
             return Ok(());
         }
+        self.end_tail().await?;
         let RollPermits { ended_log: ended_log_permit, roll: _roll_permit } =
             self.files.open_files.permit_roll(&self.sys).await;
         // The truncation must be synced: once there is a next segment, a start trusts the length of this file.

@@ -144,7 +144,9 @@ impl<S: Sys> LocalLog<S> {
         let begun = self.sys.now();
         self.sync_task.is_outdated.set(false);
         let first = self.machine.borrow().durable_segment();
-        for log in self.unsynced.begin_sync(first, target.segment(), &self.files) {
+        let logs = self.unsynced.begin_sync(first, target.segment(), &self.files);
+        self.store_tail().await?;
+        for log in logs {
             self.sys.sync_data(&log).await?;
         }
         // Order: recovery trusts indexes and snapshots below the recovery point, so they are synced before it moves.

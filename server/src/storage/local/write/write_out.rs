@@ -31,6 +31,7 @@ impl<S: Sys> SoleWriter<'_, S> {
         if self.state.get() == State::Fenced {
             return Err(self.cannot_sync());
         }
+        self.leave_tail_journal().await?;
         self.machine.change(|machine| machine.index_mut().finish());
         self.flush_index().await?;
         // The logs that are closed next need the descriptors.

@@ -1,0 +1,122 @@
+//! A log's part in [write-behind](crate::storage::disk::WriteBehind): which appends take it, and when the log must
+//! wait for its tail.
+//!
+//! | before | the log |
+//! | --- | --- |
+//! | a sync, or a copy of the segment | [stores](LocalLog::store_tail) its tail |
+//! | any other write to the segment, or a roll | [ends](LocalLog::end_tail) its tail |
+//! | a truncation, a reopening, a cleaning, a move, a deletion or a clean stop | [leaves](LocalLog::leave_tail_journal) the journal |
+
+use std::cell::RefCell;
+use std::io;
+use std::ops::Range;
+use std::rc::Rc;
+
+use corelane_core::base::{FilePosition, Offset};
+use corelane_core::log::write_behind::LogActivity;
+use corelane_core::record::StampedBatch;
+
+use super::direct_io::DirectWriteError;
+use crate::storage::disk::{Buffered, Growth, Member, OnFailure, SegmentTail};
+use crate::storage::local::LocalLog;
+use crate::storage::local::locks::Writer;
+use crate::storage::state::State;
+use crate::sys::Sys;
+
+pub(in crate::storage) struct Behind<S: Sys> {
+    activity: RefCell<LogActivity>,
+    member: RefCell<Option<Rc<Member<S>>>>,
+}
+
+impl<S: Sys> Behind<S> {
+    pub(in crate::storage::local) fn new(end: Offset) -> Self {
+        Self { activity: RefCell::new(LogActivity::new(end)), member: RefCell::default() }
+    }
+
+    pub(super) fn tail(&self) -> Option<Rc<SegmentTail<S>>> {
+        self.member.borrow().as_ref()?.tail()
+    }
+}
+
+impl<S: Sys> Writer<S> {
+    /// Counts an append, and returns whether the log would gain by writing it behind.
+    pub(super) fn wants_behind(&self, bytes: usize, is_behind: bool) -> bool {
+        let machine = self.machine.borrow();
+        let is_plain = machine.settings().flush_messages == i64::MAX && !self.takes_reserve;
+        self.files.disk().behind.as_ref().filter(|_| is_plain).is_some_and(|behind| {
+            behind.wants(&mut self.behind.activity.borrow_mut(), bytes as u64, machine.written(), is_behind)
+        })
+    }
+
+    /// Begins a tail at the end of the active segment, if the journal takes one.
+    pub(super) fn begin_tail(&self, end: FilePosition) -> Option<Rc<SegmentTail<S>>> {
+        if self.state.get() != State::Serving || self.direct_io.is_open() {
+            return None;
+        }
+        let mut member = self.behind.member.borrow_mut();
+        if member.as_ref().is_none_or(|member| member.is_gone()) {
+            *member = self.files.disk().behind.as_ref()?.join(self.files.directory(), || self.on_tail_failure());
+        }
+        member.as_ref()?.begin_tail(self.machine.borrow().active().base, self.files.active_log(), end)
+    }
+
+    fn on_tail_failure(&self) -> OnFailure {
+        let observer = self.observer.clone();
+        Box::new(move |error| observer.upgrade().into_iter().for_each(|log| log.device_failed("write", error)))
+    }
+
+    /// Appends to the tail if it `is_wanted` and still open. Otherwise it ends the tail, and returns false.
+    pub(super) async fn write_behind(
+        &self,
+        tail: &SegmentTail<S>,
+        is_wanted: bool,
+        position: FilePosition,
+        batches: &[StampedBatch],
+        bytes: usize,
+    ) -> Result<bool, DirectWriteError> {
+        let round_bytes = self.behind.activity.borrow().round_bytes();
+        let growth = Growth { round_bytes, segment_bytes: self.machine.borrow().settings().roll.segment_bytes };
+        if is_wanted && tail.append(position, batches, bytes, growth).await.map_err(DirectWriteError::Within)? {
+            return Ok(true);
+        }
+        tail.end().await.map(|()| false).map_err(DirectWriteError::Within)
+    }
+}
+
+impl<S: Sys> LocalLog<S> {
+    /// The tail buffers that may have bytes of a segment's range.
+    pub(in crate::storage::local) fn buffered(&self, segment: Offset, range: Range<FilePosition>) -> Buffered {
+        self.behind.member.borrow().as_ref().map(|member| member.buffered(segment, range)).unwrap_or_default()
+    }
+
+    /// Notes a reader at `offset`, which may lag.
+    pub(in crate::storage::local) fn note_read(&self, offset: Offset) {
+        self.behind.activity.borrow_mut().note_read(offset, self.sys.recent());
+    }
+
+    /// Waits until the active segment's file has everything that is written now.
+    ///
+    /// # Errors
+    /// The file cannot take it, and the log is fenced. The same holds for the next two methods.
+    pub(in crate::storage::local) async fn store_tail(&self) -> io::Result<()> {
+        let Some(tail) = self.behind.tail() else { return Ok(()) };
+        tail.store().await
+    }
+
+    /// Waits until the active segment's file is complete, and nothing else writes to it.
+    pub(super) async fn end_tail(&self) -> io::Result<()> {
+        let Some(tail) = self.behind.tail() else { return Ok(()) };
+        tail.end().await
+    }
+
+    /// Ends the tail, and makes sure that no entry so far is ever replayed. The next append may join again.
+    pub(in crate::storage) async fn leave_tail_journal(&self) -> io::Result<()> {
+        let Some(member) = self.behind.member.borrow().clone() else { return Ok(()) };
+        Box::pin(self.files.retry_opening(|| member.revoke())).await
+    }
+
+    /// Lets the journal go on without a log whose folder has durably lost its name, also if its tail has failed.
+    pub(in crate::storage) fn forget_tail_journal(&self) {
+        self.behind.member.take().into_iter().for_each(|member| member.forget());
+    }
+}
