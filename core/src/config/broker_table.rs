@@ -151,6 +151,7 @@ pub static BROKER: &[Definition] = &[
     password("corelane.web.ssl.key.password").acts(),
     string("corelane.web.ssl.keystore.location").acts(),
     password("corelane.web.ssl.keystore.password").acts(),
+    int("corelane.write.behind.bytes").default("134217728").between(0, 1_073_741_824).acts(),
     class("create.topic.policy.class.name").of_controllers(DefaultOnly),
     int("default.replication.factor").default("1").acts(),
     long("delegation.token.expiry.check.interval.ms").default("3600000").at_least(1).acts(),
@@ -564,7 +565,6 @@ pub(super) static OPERATION: Definition = string(crate::metadata::operations::PR
 pub(super) static THROTTLES: &[Definition] = &[
     long("corelane.self.healing.after.ms").at_least(1_000).cluster_wide().acts(),
     long("corelane.self.healing.throttled.rate").at_least(1).cluster_wide().acts(),
-    int("corelane.write.behind.bytes").default("134217728").between(0, 1_073_741_824).acts(),
     long("follower.replication.throttled.rate").at_least(0).cluster_wide().idle(SINGLE_NODE).acts_in_cluster(),
     long("leader.replication.throttled.rate").at_least(0).cluster_wide().idle(SINGLE_NODE).acts_in_cluster(),
     long("replica.alter.log.dirs.io.max.bytes.per.second").at_least(0).cluster_wide().acts(),

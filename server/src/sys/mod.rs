@@ -362,7 +362,7 @@ pub trait Sys: Clone + Sized + 'static {
     fn send(&self, connection: &Self::Connection, slices: Vec<Bytes>)
     -> impl Future<Output = io::Result<()>> + 'static;
     /// Sends as much of `slices` as the socket takes now, and returns that count. If it takes nothing, this drops them
-    /// and waits until it may take some. So a peer that stops reading holds none of them.
+    /// and waits until it may take some. The kernel copies them, so a peer that stops reading holds none.
     fn send_some(
         &self,
         connection: &Self::Connection,

@@ -23,6 +23,7 @@ use corelane_core::security::kerberos::{Accepted, Initiator, KerberosError, Tick
 use either::Either::{self, Left, Right};
 use either::{for_both, map_both};
 
+use super::linux::device::Resize;
 use super::linux::jobs::Work;
 use super::linux::mailbox::Mailbox;
 use super::linux::signals::Signals;
@@ -90,6 +91,15 @@ impl<M: Send + 'static> RuntimeSys<M> {
     /// Runs `job` on a helper thread. It runs even if the future is dropped.
     pub(super) fn work<T: Send + 'static>(&self, lane: Lane, job: impl FnOnce() -> T + Send + 'static) -> Work<T> {
         self.resources().work(lane, job)
+    }
+
+    /// Appends wait for this if their log is written behind. So it must not queue behind deletions or another disk,
+    /// as it would for the few helper threads of a shard with io_uring.
+    fn resize(&self, file: &File, change: Resize) -> impl Future<Output = io::Result<()>> + 'static + use<M> {
+        match &self.runtime {
+            Left(runtime) if file.is_written_behind() => Left(runtime.resize(file, change)),
+            _ => Right(self.resources().with_file(file, move |file| device::resize_now(file, change))),
+        }
     }
 
     /// All tasks share one copy of the runtimes' task code, which has 16 KB. Glommio would box the large ones anyway.
@@ -425,11 +435,11 @@ impl<M: Send + 'static> Sys for RuntimeSys<M> {
     }
 
     fn truncate(&self, file: &File, len: u64) -> impl Future<Output = io::Result<()>> + 'static {
-        self.resources().with_file(file, move |file| device::truncate_now(file, len))
+        self.resize(file, Resize::Truncate { len })
     }
 
     fn reserve(&self, file: &File, position: FilePosition, len: u64) -> impl Future<Output = io::Result<()>> + 'static {
-        self.resources().with_file(file, move |file| device::reserve_now(file, position, len))
+        self.resize(file, Resize::Reserve { position, len })
     }
 
     fn writeback(

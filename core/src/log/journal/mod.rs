@@ -14,7 +14,7 @@ use zerocopy::big_endian::{I64, U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 pub use self::gathering::GatheringRing;
-pub use self::reading::{JournalContents, JournalError, read};
+pub use self::reading::{JournalContents, JournalError, read, salt};
 pub use self::ring::{Checkpoint, Frame, Ring};
 pub use self::tail::{TailJournalId, guard_contents};
 use super::names::{FileStage, SegmentFile, SegmentFileKind};

@@ -41,6 +41,12 @@ pub fn read(file: &[u8]) -> JournalContents<'_> {
     JournalContents { entries, error }
 }
 
+/// The salt of a journal, unless both copies of its header are missing or corrupt.
+#[must_use]
+pub fn salt(file: &[u8]) -> Option<u64> {
+    file.chunks(BLOCK_BYTES).take(RING_START / BLOCK_BYTES).find_map(file_header).map(|header| header.salt.get())
+}
+
 fn read_frames<'a>(file: &'a [u8], entries: &mut Vec<(Destination<'a>, &'a [u8])>) -> Result<(), JournalError> {
     let copies = file.chunks(BLOCK_BYTES).take(RING_START / BLOCK_BYTES).filter_map(file_header);
     let header = copies.max_by_key(|header| header.first_needed).ok_or(JournalError::Header)?;

@@ -8,6 +8,9 @@ use crate::log::blocks::{Block, zeros};
 
 /// Guards and tokens name a shard that is this much higher, so that no journal of strict topics has their number.
 const SHARD_OFFSET: u16 = 1 << 15;
+/// The last 13 digits of a token have four of the salt, and a number.
+const SALTS: u64 = 10_000;
+const NUMBERS: u64 = 1_000_000_000;
 const FOLDER_PREFIX: &str = "corelane_tail_";
 /// Kafka refuses a folder without a hyphen, and prints its name.
 const FOLDER_SUFFIX: &str = "_run_corelane_log_replay_first";
@@ -51,10 +54,16 @@ impl TailJournalId {
         file_name(self.named_shard())
     }
 
-    /// A token that is valid while the guard and the journal exist.
+    /// The token with that number, for the file with that salt. It must exist only while that file does.
     #[must_use]
-    pub fn token(self, random: u64) -> Token {
-        Token::new(self.named_shard(), random)
+    pub fn token(self, salt: u64, number: u64) -> Token {
+        Token::new(self.named_shard(), salt % SALTS * NUMBERS + number % NUMBERS)
+    }
+
+    /// Whether the file with that salt has given out the token. A folder may come from another data directory.
+    #[must_use]
+    pub fn has_given(self, salt: u64, token: Token) -> bool {
+        (self.token(salt, 0)..=self.token(salt, NUMBERS - 1)).contains(&token)
     }
 
     fn named_shard(self) -> ShardId {
@@ -80,7 +89,8 @@ mod tests {
     fn each_name_leads_back_to_its_journal_and_to_no_other() {
         let id = TailJournalId::new(ShardId(7));
         assert_eq!([id.folder(), id.guard()].map(|name| TailJournalId::of_name(&name)), [Some(id); 2]);
-        assert_eq!(TailJournalId::of_token(id.token(u64::MAX)), Some(id));
+        assert_eq!(TailJournalId::of_token(id.token(u64::MAX, u64::MAX)), Some(id));
+        assert_eq!([8, 9, 10].map(|salt| id.has_given(salt, id.token(9, 5))), [false, true, false]);
         assert!(!id.folder().contains('-') && !is_file_name(&id.guard()));
         assert_eq!(TailJournalId::of_name(&file_name(ShardId(7))), None);
         assert_eq!([Token::new(ShardId(7), 1), Token::LOST].map(TailJournalId::of_token), [None; 2]);

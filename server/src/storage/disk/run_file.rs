@@ -1,6 +1,7 @@
 //! `.corelane_run`: the facts about the last run that no file of Kafka's holds.
 //!
 //! - The first line names the boot of the machine. If it is the same at the next start, the page cache has survived.
+//!   With [`BOOT_SUFFIX`], format version 5 does not take that to mean that the segments have all records.
 //! - [`MOUNT`] shows that it has not, because the file system was mounted again.
 //! - [`RELOCATED`] is missing in directories of the first data format, which need a
 //!   [relocation](crate::coordination::relocation). Releases of that format replace the file at each start, so the line
@@ -16,6 +17,7 @@ use std::path::Path;
 use bytes::Bytes;
 use corelane_core::log::PreviousRun;
 
+use super::failed_sync::NO_BOOT;
 use super::reserve_file::{Priority, Reserve};
 use crate::sys::Sys;
 
@@ -23,6 +25,9 @@ use crate::sys::Sys;
 pub(crate) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
 pub(super) const RUN_FILE: &str = ".corelane_run";
+
+/// Follows the id of the boot.
+const BOOT_SUFFIX: &str = "+tails";
 
 /// The line of a directory that needs no relocation.
 const RELOCATED: &str = "coordinators=kafka";
@@ -55,7 +60,7 @@ pub(crate) struct RunFile {
 
 impl RunFile {
     fn parse(text: &str) -> Self {
-        let boot_id = text.lines().next().unwrap_or_default().to_owned();
+        let boot_id = text.lines().next().unwrap_or_default().trim_end_matches(BOOT_SUFFIX).to_owned();
         let has = |wanted: &str| text.lines().skip(1).any(|line| line == wanted);
         let others = text.lines().find_map(|line| line.strip_prefix(OTHER_DIRECTORIES)?.parse().ok());
         Self {
@@ -69,7 +74,8 @@ impl RunFile {
     }
 
     fn to_text(&self) -> String {
-        let mut text = self.boot_id.clone();
+        let is_boot = !["", NO_BOOT].contains(&self.boot_id.as_str());
+        let mut text = format!("{}{}", self.boot_id, if is_boot { BOOT_SUFFIX } else { "" });
         let lines =
             [(self.is_relocated, RELOCATED), (self.is_of_cluster, OF_CLUSTER), (self.journals_by_default, JOURNAL)];
         for (_, line) in lines.iter().filter(|(is, _)| *is) {

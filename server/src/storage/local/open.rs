@@ -250,7 +250,7 @@ impl<S: Sys> LocalLog<S> {
         let Opening { sys, shared, options, .. } = *opening;
         let end = FilePosition(log.machine.borrow().active().bytes);
         let durable = log.machine.borrow().durable();
-        let behind = Behind::new(log.machine.borrow().written());
+        let behind = Behind::new(log.machine.borrow().written(), end.0);
         let this = Self {
             sys: sys.clone(),
             name: log.name,

@@ -13,6 +13,7 @@ use corelane_core::limits::BLOCK_BYTES;
 
 use super::ring::IoRequest;
 use super::shard::{Operation, Shard};
+use crate::sys::linux::device::Resize;
 use crate::sys::linux::file::{self, File};
 use crate::sys::linux::workers::Lane;
 use crate::sys::linux::{Host, device, thread_limit};
@@ -102,6 +103,14 @@ pub(super) async fn write_direct(
         0 => Err(io::ErrorKind::WriteZero.into()),
         count => Ok(count as usize),
     }
+}
+
+/// A helper thread repeats what fails here: Linux before 6.9 cannot truncate in a ring, and a full XFS needs more steps.
+pub(super) async fn resize(shard: Rc<Shard>, file: File, change: Resize) -> io::Result<()> {
+    if Operation::start(&shard, IoRequest::Resize { file: file.clone(), change }).await.0.is_ok() {
+        return Ok(());
+    }
+    shard.work(Lane::Device, move || device::resize_now(&file, change)).await
 }
 
 /// Syncs a file's data (fdatasync). Concurrent syncs can share one commit of the file system's journal.

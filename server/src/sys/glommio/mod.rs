@@ -32,6 +32,7 @@ pub use preflight::{leave_locked_memory_for_rings, preflight};
 pub(super) use registration::Registration;
 pub use run::run_shards;
 
+use super::linux::device::Resize;
 use super::linux::file::File;
 use super::linux::socket::Socket;
 use super::linux::{self, sending, signals};
@@ -123,7 +124,11 @@ impl Runtime {
         connection: &Connection,
         slices: Vec<Bytes>,
     ) -> impl Future<Output = io::Result<()>> + 'static {
-        sending::send(self.lending_sender(connection, &slices), slices)
+        let sender = self.sender(connection);
+        if let Some(budget) = &self.shard.zero_copy_budget {
+            sender.loan.set(budget.lend(&connection.0, &slices));
+        }
+        sending::send(sender, slices)
     }
 
     pub(super) fn send_some(
@@ -131,7 +136,7 @@ impl Runtime {
         connection: &Connection,
         slices: Vec<Bytes>,
     ) -> impl Future<Output = io::Result<usize>> + 'static {
-        sending::send_once(self.lending_sender(connection, &slices), slices)
+        sending::send_once(self.sender(connection), slices)
     }
 
     pub(super) fn send_file(
@@ -181,6 +186,10 @@ impl Runtime {
         file::write_direct(Rc::clone(&self.shard), file.clone(), position, slices)
     }
 
+    pub(super) fn resize(&self, file: &File, change: Resize) -> impl Future<Output = io::Result<()>> + 'static + use<> {
+        file::resize(Rc::clone(&self.shard), file.clone(), change)
+    }
+
     pub(super) fn block_buffer(&self, bytes: usize) -> BlockBuffer {
         let mut blocks = zeros(bytes as u64);
         BlockBuffer { registration: Registration::new(&self.shard, &mut blocks), blocks }
@@ -202,15 +211,6 @@ impl Runtime {
 
     pub(super) fn sync_directory(&self, path: PathBuf) -> impl Future<Output = io::Result<()>> + 'static {
         file::sync_directory(Rc::clone(&self.shard), path)
-    }
-
-    /// A sender that lends `slices` to the kernel, if zero-copy sends are on and worth it.
-    fn lending_sender(&self, connection: &Connection, slices: &[Bytes]) -> net::Sender {
-        let sender = self.sender(connection);
-        if let Some(budget) = &self.shard.zero_copy_budget {
-            sender.loan.set(budget.lend(&connection.0, slices));
-        }
-        sender
     }
 
     fn sender(&self, connection: &Connection) -> net::Sender {

@@ -27,6 +27,7 @@ use super::registration::REGISTERED_BUFFERS_MAX;
 use super::zero_copy::Message;
 use crate::sys::BlockBuffer;
 use crate::sys::linux::address::PeerAddress;
+use crate::sys::linux::device::Resize;
 use crate::sys::linux::file::File;
 use crate::sys::linux::socket::SEND_FLAGS;
 use crate::sys::linux::thread_limit;
@@ -82,6 +83,8 @@ pub(super) enum IoRequest {
     Sync { file: File, is_whole: bool },
     /// Write a range of the buffer durably. `position` is that of the buffer's first byte.
     WriteBlocks { file: File, position: u64, buffer: BlockBuffer, range: Range<usize> },
+    /// Reserve blocks, or truncate.
+    Resize { file: File, change: Resize },
     /// Write the slices, to which the vectors point, without a sync.
     WriteSlices { file: File, position: u64, slices: Vec<Bytes>, vectors: Vec<libc::iovec> },
 }
@@ -89,7 +92,7 @@ pub(super) enum IoRequest {
 impl IoRequest {
     /// Whether the operation changes a file or the device. Such operations are never cancelled.
     fn is_write(&self) -> bool {
-        matches!(self, Self::WriteBlocks { .. } | Self::WriteSlices { .. } | Self::Sync { .. })
+        matches!(self, Self::WriteBlocks { .. } | Self::WriteSlices { .. } | Self::Resize { .. } | Self::Sync { .. })
     }
 
     fn waits_for_device(&self) -> bool {
@@ -558,6 +561,15 @@ fn entry(request: &mut IoRequest) -> squeue::Entry {
             let flags = if *is_whole { FsyncFlags::empty() } else { FsyncFlags::DATASYNC };
             opcode::Fsync::new(Fd(file.as_raw_fd())).flags(flags).build()
         }
+        IoRequest::Resize { file, change: Resize::Truncate { len } } => {
+            opcode::Ftruncate::new(Fd(file.as_raw_fd()), *len).build()
+        }
+        IoRequest::Resize { file, change: Resize::Reserve { position, len } } => {
+            opcode::Fallocate::new(Fd(file.as_raw_fd()), *len)
+                .offset(position.0)
+                .mode(libc::FALLOC_FL_KEEP_SIZE)
+                .build()
+        }
         IoRequest::WriteSlices { file, position, vectors, .. } => {
             let write = opcode::Writev::new(Fd(file.as_raw_fd()), vectors.as_ptr(), vectors.len() as u32);
             // ext4 waits for a write that extends its file, so this needs a worker anyway.
@@ -621,6 +633,7 @@ fn take_bytes(
         | IoRequest::Readable { .. }
         | IoRequest::Sync { .. }
         | IoRequest::WriteBlocks { .. }
+        | IoRequest::Resize { .. }
         | IoRequest::WriteSlices { .. } => {}
     }
 }

@@ -24,11 +24,21 @@ pub fn skip_syncs() {
     SYNCS_ARE_SKIPPED.store(true, Ordering::Relaxed);
 }
 
-pub(crate) fn truncate_now(file: &File, len: u64) -> io::Result<()> {
-    file.as_std().set_len(len)
+/// A change of the blocks that a file has.
+#[derive(Clone, Copy)]
+pub(crate) enum Resize {
+    Truncate { len: u64 },
+    Reserve { position: FilePosition, len: u64 },
 }
 
-pub(crate) fn reserve_now(file: &File, position: FilePosition, len: u64) -> io::Result<()> {
+pub(crate) fn resize_now(file: &File, change: Resize) -> io::Result<()> {
+    match change {
+        Resize::Truncate { len } => file.as_std().set_len(len),
+        Resize::Reserve { position, len } => reserve_now(file, position, len),
+    }
+}
+
+fn reserve_now(file: &File, position: FilePosition, len: u64) -> io::Result<()> {
     if fstatfs(file.as_std()).is_ok_and(|found| btrfs::is_btrfs(&found)) {
         return match btrfs::allocate(file.as_std(), position.0, len) {
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),

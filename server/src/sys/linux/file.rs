@@ -36,6 +36,7 @@ pub struct File(Arc<Opened>);
 struct Opened {
     /// `None` only while it is dropped.
     descriptor: Option<std::fs::File>,
+    mode: OpenMode,
     workers: Arc<Workers>,
     writes: Writes,
     readers: Mutex<Readers>,
@@ -56,9 +57,9 @@ impl WeakFile {
 }
 
 impl File {
-    fn new(descriptor: std::fs::File, workers: Arc<Workers>) -> Self {
+    fn new(descriptor: std::fs::File, mode: OpenMode, workers: Arc<Workers>) -> Self {
         let descriptor = Some(descriptor);
-        Self(Arc::new(Opened { descriptor, workers, writes: Writes::default(), readers: Mutex::default() }))
+        Self(Arc::new(Opened { descriptor, mode, workers, writes: Writes::default(), readers: Mutex::default() }))
     }
 
     /// Clones have the same number. No other file gets it while one of them, or a [`WeakFile`], exists.
@@ -78,7 +79,7 @@ impl File {
         }
         let path = format!("/proc/self/fd/{}", self.as_raw_fd());
         let descriptor = std::fs::OpenOptions::new().read(true).custom_flags(libc::O_DIRECT).open(path)?;
-        Ok(Self::new(descriptor, Arc::clone(&self.0.workers)))
+        Ok(Self::new(descriptor, OpenMode::Read, Arc::clone(&self.0.workers)))
     }
 
     pub(super) fn downgrade(&self) -> WeakFile {
@@ -87,6 +88,10 @@ impl File {
 
     pub(in crate::sys) fn is_shared(&self) -> bool {
         Arc::strong_count(&self.0) > 1
+    }
+
+    pub(in crate::sys) fn is_written_behind(&self) -> bool {
+        self.0.mode == OpenMode::Direct
     }
 
     pub(super) fn writes(&self) -> &Writes {
@@ -140,7 +145,7 @@ fn open_now(path: &Path, mode: OpenMode, workers: Arc<Workers>) -> io::Result<Fi
         Err(error) if mode == OpenMode::Direct && error.kind() == io::ErrorKind::InvalidInput => {
             Err(no_direct_writes())
         }
-        opened => Ok(File::new(opened?, workers)),
+        opened => Ok(File::new(opened?, mode, workers)),
     }?;
     match mode {
         OpenMode::Read => {}

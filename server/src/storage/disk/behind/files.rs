@@ -59,7 +59,9 @@ pub(super) async fn create_journal<S: Sys>(
 pub(in crate::storage::disk) async fn remove<S: Sys>(sys: &S, root: &Path, id: TailJournalId) -> io::Result<()> {
     remove_all(sys, [journal_path(root, id), root.join(id.guard())]).await?;
     match sys.remove_directory(root.join(id.folder())).await {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(io::Error::new(error.kind(), format!("{} cannot be removed: {error}", id.folder())))
+        }
         // Order: a loss of power must not bring the folder back beside the record of a clean stop.
         _ => sys.sync_directory(root.to_owned()).await,
     }

@@ -28,7 +28,9 @@ const TENDINGS_PER_TURN: u64 = 8;
 
 pub(super) struct TailJournal<S: Sys> {
     pub(super) sys: S,
-    pub(super) id: TailJournalId,
+    id: TailJournalId,
+    salt: u64,
+    tokens: Cell<u64>,
     pub(super) options: BehindOptions,
     pub(super) members: RefCell<BTreeMap<Token, Rc<Member<S>>>>,
     pub(super) pool: RefCell<Pool>,
@@ -36,7 +38,6 @@ pub(super) struct TailJournal<S: Sys> {
     tails: RefCell<BTreeMap<Token, Rc<SegmentTail<S>>>>,
     direct_writes: Rc<Semaphore>,
 
-    file: S::File,
     ring: RefCell<GatheringRing>,
     /// The frames below this sequence number are written.
     written_frames: Cell<u64>,
@@ -66,18 +67,20 @@ impl<S: Sys> TailJournal<S> {
         let pause = sys.helper_pause();
         let chunks = sys.spawn_blocking(move || Chunk::allocate(size.chunks(), size.chunk_bytes as usize, pause));
         let chunks = chunks.await?;
-        let ring = GatheringRing::new(sys.random(), size.bytes);
+        let salt = sys.random();
+        let ring = GatheringRing::new(salt, size.bytes);
         let file = files::create_journal(sys, root, id, ring.headers(Checkpoint::default())).await?;
         let this = Rc::new(Self {
             sys: sys.clone(),
             id,
+            salt,
+            tokens: Cell::new(0),
             options,
             members: RefCell::default(),
             pool: RefCell::new(Pool::new(chunks)),
             load: RefCell::new(DeviceLoad::new(sys.now())),
             tails: RefCell::default(),
             direct_writes: Rc::default(),
-            file,
             ring: RefCell::new(ring),
             written_frames: Cell::new(0),
             bytes_since_tending: Cell::new(0),
@@ -90,13 +93,17 @@ impl<S: Sys> TailJournal<S> {
             frame_written: Signal::default(),
             room_made: Signal::default(),
         });
-        sys.spawn_as(Class::Heavy, "tail journal", Rc::clone(&this).run_writer());
+        sys.spawn_as(Class::Heavy, "tail journal", Rc::clone(&this).run_writer(file));
         Ok(this)
     }
 
     /// Whether it takes entries, and tails use direct writes.
     pub(super) fn is_open(&self) -> bool {
         self.is_open.get()
+    }
+
+    pub(super) fn next_token(&self) -> Token {
+        self.id.token(self.salt, self.tokens.replace(self.tokens.get() + 1))
     }
 
     pub(super) fn takes_tail(&self) -> bool {
@@ -175,8 +182,9 @@ impl<S: Sys> TailJournal<S> {
         self.work_added.raise();
     }
 
-    async fn run_writer(self: Rc<Self>) {
-        if let Err(error) = self.write_frames().await {
+    /// Only this task has the file. Former members keep the journal, and must not keep the file's space.
+    async fn run_writer(self: Rc<Self>, file: S::File) {
+        if let Err(error) = self.write_frames(&file).await {
             self.fail(error);
         }
         self.has_writer.set(false);
@@ -184,11 +192,11 @@ impl<S: Sys> TailJournal<S> {
     }
 
     /// No frame follows one that has failed, because a replay would take the gap for damage.
-    async fn write_frames(&self) -> io::Result<()> {
+    async fn write_frames(&self, file: &S::File) -> io::Result<()> {
         loop {
             let work_added = self.work_added.next();
             if self.may_free.take() {
-                self.free_frames().await?;
+                self.free_frames(file).await?;
             }
             let sealed = self.ring.borrow_mut().seal();
             let Some((position, slices)) = sealed else {
@@ -200,7 +208,7 @@ impl<S: Sys> TailJournal<S> {
             };
             self.room_made.raise();
             let bytes: usize = slices.iter().map(Bytes::len).sum();
-            self.sys.write_at(&self.file, position, slices).await?;
+            self.sys.write_at(file, position, slices).await?;
             self.written_frames.update(|frames| frames + 1);
             self.frame_written.raise();
             self.bytes_since_tending.update(|sum| sum + bytes as u64);
@@ -211,13 +219,13 @@ impl<S: Sys> TailJournal<S> {
         }
     }
 
-    async fn free_frames(&self) -> io::Result<()> {
+    async fn free_frames(&self, file: &S::File) -> io::Result<()> {
         let oldest_pin = self.tails.borrow().values().filter_map(|tail| tail.pin()).min();
         let checkpoint = oldest_pin.unwrap_or(self.ring.borrow().checkpoint());
         if self.ring.borrow().would_free(checkpoint) {
             let headers = self.ring.borrow().headers(checkpoint);
             // Order: after a kill, a replay would miss the frames that were overwritten.
-            self.sys.write_at(&self.file, FilePosition(0), headers).await?;
+            self.sys.write_at(file, FilePosition(0), headers).await?;
             self.ring.borrow_mut().free(checkpoint);
             self.lacks_room.set(false);
             self.room_made.raise();

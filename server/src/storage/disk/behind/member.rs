@@ -49,7 +49,7 @@ impl<S: Sys> Member<S> {
             journal: Rc::clone(journal),
             folder: folder.to_owned(),
             name: folder.file_name().unwrap_or_default().to_string_lossy().into_owned(),
-            token: journal.id.token(journal.sys.random()),
+            token: journal.next_token(),
             on_failure,
             stage: Cell::new(Stage::Valid),
             revoking: Mutex::default(),

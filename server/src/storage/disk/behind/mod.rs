@@ -35,6 +35,7 @@ use self::member::{Member, OnFailure};
 use super::floor::Floor;
 use crate::counters::WrittenBehind;
 use crate::error_hints::WithRemedy;
+use crate::logging::loggers::OPERATIONS;
 use crate::sys::{Class, Sys};
 use crate::task_sync::{Signal, first_of};
 
@@ -121,7 +122,8 @@ impl<S: Sys> WriteBehind<S> {
         let outcome = match self.open().await {
             Ok(journal) => {
                 self.retry_at.set(None);
-                tracing::info!(directory = %self.root.display(), shard = self.sys.shard().0, "busy logs use direct I/O");
+                tracing::info!(target: OPERATIONS, directory = %self.root.display(), shard = self.sys.shard().0,
+                    "busy logs use direct I/O");
                 self.journal.replace(Some(Rc::clone(&journal)));
                 let tended = self.tend(&journal).await;
                 journal.close().await.and(tended)
@@ -133,7 +135,7 @@ impl<S: Sys> WriteBehind<S> {
             let retry_at = if is_lasting { Monotonic(u64::MAX) } else { self.sys.now().plus_ms(DIRECT_WRITE_PAUSE_MS) };
             if self.retry_at.replace(Some(retry_at)).is_none() {
                 let reason = WithRemedy(&error);
-                tracing::info!(directory = %self.root.display(), shard = self.sys.shard().0, %reason,
+                tracing::info!(target: OPERATIONS, directory = %self.root.display(), shard = self.sys.shard().0, %reason,
                     "busy logs use the page cache");
             }
         }

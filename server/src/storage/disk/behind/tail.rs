@@ -17,7 +17,9 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use corelane_core::base::{FilePosition, Monotonic, Offset};
-use corelane_core::limits::{DIRECT_WRITE_BYTES_MAX, ROUND_MS_MAX, TAIL_AGE_MS_MAX, TAIL_RESERVED_BYTES_MAX};
+use corelane_core::limits::{
+    DIRECT_WRITE_BYTES_MAX, JOURNAL_CHECKPOINT_MS_MAX, ROUND_MS_MAX, TAIL_AGE_MS_MAX, TAIL_RESERVED_BYTES_MAX,
+};
 use corelane_core::log::SegmentFileKind;
 use corelane_core::log::journal::{Checkpoint, Destination};
 use corelane_core::record::StampedBatch;
@@ -272,35 +274,39 @@ impl<S: Sys> SegmentTail<S> {
 
     async fn run(&self) -> io::Result<()> {
         let sys = &self.journal().sys;
-        let direct = self.open().await.map_err(|error| self.journal().fail(error)).ok();
-        let mut has_reserved = false;
+        let opened = sys.open(path_of(&self.member.folder, self.segment, SegmentFileKind::Log), OpenMode::Direct).await;
+        // Nothing is appended before the first reservation.
+        let Ok(direct) = opened.map_err(|error| self.journal().fail(error)) else { return Ok(()) };
+        let mut token_due = sys.recent();
         while self.stage.get() == Stage::Open || self.stored.get() < self.end.get() {
-            let wanted = self.wanted_space.get();
-            if self.stage.get() == Stage::Open && self.reserved.get() < wanted {
-                has_reserved = true;
-                match sys.reserve(&self.log, self.reserved.get(), wanted.0 - self.reserved.get().0).await {
-                    Ok(()) => self.reserved.set(wanted),
-                    Err(error) => self.journal().fail(error),
-                }
-                self.progress.raise();
+            let is_open = self.stage.get() == Stage::Open;
+            if is_open && sys.recent() >= token_due {
+                // Another program may take the token for a leftover, so it is created again and again.
+                token_due = sys.recent().plus_ms(JOURNAL_CHECKPOINT_MS_MAX);
+                let created = sys.open(self.member.token_path(), OpenMode::Create).await;
+                created.map_or_else(|error| self.journal().fail(error), drop);
+            } else if is_open && self.reserved.get() < self.wanted_space.get() {
+                self.reserve(&direct).await;
             } else if let Some(to) = self.next_write() {
-                self.write(direct.as_ref(), to).await?;
+                self.write(&direct, to).await?;
             } else {
                 self.work_added.next().await;
             }
         }
-        // A reservation that has failed may have taken a part of its space.
-        if has_reserved && let Err(error) = sys.truncate(&self.log, self.end.get().0).await {
+        if let Err(error) = sys.truncate(&direct, self.end.get().0).await {
             tracing::warn!(partition = %self.member.name, %error, "reserved disk space could not be released");
         }
         Ok(())
     }
 
-    /// Creates the token unless it exists, and opens the segment for direct writes.
-    async fn open(&self) -> io::Result<S::File> {
-        let sys = &self.journal().sys;
-        sys.open(self.member.token_path(), OpenMode::Create).await?;
-        sys.open(path_of(&self.member.folder, self.segment, SegmentFileKind::Log), OpenMode::Direct).await
+    async fn reserve(&self, direct: &S::File) {
+        let from = self.reserved.get();
+        let to = self.wanted_space.get();
+        match self.journal().sys.reserve(direct, from, to.0 - from.0).await {
+            Ok(()) => self.reserved.set(to),
+            Err(error) => self.journal().fail(error),
+        }
+        self.progress.raise();
     }
 
     /// The end of the next write, if one is due. It has either whole chunks, or a part of one.
@@ -322,13 +328,14 @@ impl<S: Sys> SegmentTail<S> {
     }
 
     /// Writes the bytes up to `to`, or a part of them.
-    async fn write(&self, direct: Option<&S::File>, to: FilePosition) -> io::Result<()> {
+    async fn write(&self, direct: &S::File, to: FilePosition) -> io::Result<()> {
         let journal = self.journal();
         let from = self.stored.get();
         let is_whole = from.0.is_multiple_of(self.chunk_bytes()) && to.0.is_multiple_of(self.chunk_bytes());
-        let stored = match direct.filter(|_| is_whole && journal.is_open()) {
-            Some(direct) => from.plus(self.write_direct(direct, to).await),
-            None => journal.sys.write_at(&self.log, from, self.slices(from, to)).await.map(|()| to)?,
+        let stored = if is_whole && journal.is_open() {
+            from.plus(self.write_direct(direct, to).await)
+        } else {
+            journal.sys.write_at(&self.log, from, self.slices(from, to)).await.map(|()| to)?
         };
         self.stored.set(stored);
         let is_stored = |it: &mut TailChunk| (it.start.0 + 1).next_multiple_of(self.chunk_bytes()) <= stored.0;

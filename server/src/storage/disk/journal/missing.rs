@@ -25,6 +25,30 @@ use crate::task_sync::for_each_at_most;
 /// The file in a data directory with which an operator accepts the loss of its journals, for one start.
 pub(super) const ACCEPTANCE: &str = "accept-journal-loss";
 
+/// The journals that a start has replayed.
+#[derive(Default)]
+pub(super) struct Replayed<'a> {
+    /// Those of strict topics.
+    pub(super) names: Vec<&'a str>,
+    /// The tail journals, with their salts.
+    pub(super) tails: Vec<(TailJournalId, u64)>,
+}
+
+impl Replayed<'_> {
+    fn is_empty(&self) -> bool {
+        self.names.is_empty() && self.tails.is_empty()
+    }
+
+    /// The path in the data directory of a token's journal, if it was not replayed.
+    fn missing(&self, token: Token) -> Option<String> {
+        let Some(id) = TailJournalId::of_token(token) else {
+            return token.shard().map(file_name).filter(|name| !self.names.contains(&name.as_str()));
+        };
+        let is_replayed = self.tails.iter().any(|(tail, salt)| tail.has_given(*salt, token));
+        (!is_replayed).then(|| format!("{}/{}", id.folder(), TailJournalId::FILE))
+    }
+}
+
 /// Removes all tokens from the folders among `names`, once the journals are `replayed`. Returns how the logs must be
 /// recovered.
 ///
@@ -34,23 +58,18 @@ pub(super) async fn settle_tokens<S: Sys>(
     sys: &S,
     root: &Path,
     names: &[DirectoryEntry],
-    replayed: &[String],
+    replayed: &Replayed<'_>,
     mut previous: PreviousRun,
 ) -> io::Result<PreviousRun> {
     let mut found = find_tokens(sys, root, names).await?;
     let is_accepted = names.iter().any(|entry| entry.name == ACCEPTANCE);
     let holders = found.values().filter(|tokens| !tokens.is_empty()).count();
-    let missing_journal = |token: &Token| token.shard().map(file_name).filter(|name| !replayed.contains(name));
-    let missing_tail = |token: &Token| missing_journal(token).and(TailJournalId::of_token(*token));
+    let missing_journal = |token: &Token| replayed.missing(*token);
+    let missing_tail = |token: &Token| TailJournalId::of_token(*token).and(missing_journal(token));
     let mut lacking = found.iter().filter_map(|(folder, tokens)| Some((folder, tokens.iter().find_map(missing_tail)?)));
-    if let Some((folder, id)) = lacking.next() {
+    if let Some((folder, journal)) = lacking.next() {
         if !is_accepted {
-            return Err(refusal(
-                root,
-                &format!("{}/{}", id.folder(), TailJournalId::FILE),
-                folder,
-                lacking.count() + 1,
-            ));
+            return Err(refusal(root, &journal, folder, lacking.count() + 1));
         }
         // Order: segments end anywhere, and other files are ahead of them. Later starts must know that without the tokens.
         RunFile { boot_id: String::new(), ..RunFile::read(sys, root).await? }.write(sys, root).await?;

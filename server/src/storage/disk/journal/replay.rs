@@ -13,11 +13,11 @@ use bytes::Bytes;
 use corelane_core::base::FilePosition;
 use corelane_core::compact::CompactCollect;
 use corelane_core::limits::FILES_AT_ONCE_MAX;
-use corelane_core::log::journal::{self, Destination, JournalContents, TailJournalId};
+use corelane_core::log::journal::{self, Destination, JournalContents, JournalError, TailJournalId};
 use corelane_core::log::{PreviousRun, SegmentFileKind};
 
 use super::is_missing;
-use super::missing::{ACCEPTANCE, settle_tokens};
+use super::missing::{ACCEPTANCE, Replayed, settle_tokens};
 use crate::storage::disk::behind::files as tail_files;
 use crate::storage::disk::folders::PARTITION_METADATA;
 use crate::storage::disk::reserve_file::{Priority, Reserve};
@@ -54,19 +54,17 @@ pub(crate) async fn replay_all<S: Sys>(
     let tails: BTreeSet<_> = all().filter_map(|name| TailJournalId::of_name(name)).collect_set();
     let named =
         |name: &str, error: io::Error| io::Error::new(error.kind(), format!("{name} cannot be replayed: {error}"));
-    // The names by which tokens know the journals.
-    let mut replayed = Vec::new();
+    let mut replayed = Replayed::default();
     for name in used.iter().copied() {
-        if replay(sys, root, &root.join(name), Kind::Strict).await.map_err(|error| named(name, error))? {
-            replayed.push(name.clone());
-        }
+        let file = replay(sys, root, &root.join(name), Kind::Strict).await.map_err(|error| named(name, error))?;
+        // A shorter file has had no tokens: its creation was interrupted, or it has lost its content.
+        replayed.names.extend((file.len() >= journal::RING_START).then_some(name.as_str()));
     }
     let kind = if previous == PreviousRun::SameBoot { Kind::Tail } else { Kind::TornTail };
     for id in tails.iter().copied() {
         let path = tail_files::journal_path(root, id);
-        if replay(sys, root, &path, kind).await.map_err(|error| named(&id.folder(), error))? {
-            replayed.push(id.guard());
-        }
+        let file = replay(sys, root, &path, kind).await.map_err(|error| named(&id.folder(), error))?;
+        replayed.tails.extend(journal::salt(&file).map(|salt| (id, salt)));
     }
     // Order: every segment is synced, and no token may outlive its journal. A clean stop leaves none.
     if previous != PreviousRun::Stopped || !used.is_empty() || !tails.is_empty() {
@@ -83,9 +81,8 @@ pub(crate) async fn replay_all<S: Sys>(
     sys.sync_directory(root.to_owned()).await.map(|()| previous)
 }
 
-/// Replays one journal. Returns false if the file is too short to have had tokens: its creation was interrupted, or it
-/// has lost its content.
-async fn replay<S: Sys>(sys: &S, root: &Path, path: &Path, kind: Kind) -> io::Result<bool> {
+/// Replays one journal, and returns its contents.
+async fn replay<S: Sys>(sys: &S, root: &Path, path: &Path, kind: Kind) -> io::Result<Bytes> {
     let file = sys.read_file(path.to_owned()).await?.unwrap_or_default();
     let JournalContents { entries, error } = journal::read(&file);
     let segments = entries
@@ -102,20 +99,41 @@ async fn replay<S: Sys>(sys: &S, root: &Path, path: &Path, kind: Kind) -> io::Re
     for_each_at_most(FILES_AT_ONCE_MAX, segments, &replay_one).await;
     if let Some(error) = failure.take() {
         let message = format!("{error}. Keep this journal, which has acknowledged records, and repair the cause");
+        let message = if kind == Kind::Strict { message } else { format!("{message}. {}", without_tail_journal(root)) };
         return Err(io::Error::new(error.kind(), message));
     }
-    if let Some(error) = error.filter(|_| kind != Kind::TornTail) {
-        let logs = if kind == Kind::Strict { "After a loss of power, strict topics" } else { "Busy logs" };
-        return Err(io::Error::other(format!(
-            "{error}. {logs} may lack acknowledged records that only this file had. \
-             Restore the file. To go on without them, move it away and create the empty file {ACCEPTANCE} in its place; \
-             a broker fetches them from the other replicas"
-        )));
+    match error {
+        None => {}
+        Some(error @ (JournalError::Frame(_) | JournalError::Shortened(_))) if kind == Kind::TornTail => {
+            tracing::warn!(path = %path.display(), %error,
+                "a tail journal is torn, as is usual after a loss of power; its logs end where it has a gap");
+        }
+        Some(error) if kind == Kind::Strict => {
+            return Err(io::Error::other(format!(
+                "{error}. After a loss of power, strict topics may lack acknowledged records that only this file had. \
+                 Restore the file. To go on without them, move it away and create the empty file {ACCEPTANCE} in its place; \
+                 a broker fetches them from the other replicas"
+            )));
+        }
+        Some(error) => {
+            let remedy = without_tail_journal(root);
+            return Err(io::Error::other(format!(
+                "{error}. Busy logs may lack acknowledged records that only this journal had. Restore it. {remedy}"
+            )));
+        }
     }
     let replayed = replayed.get();
     let obsolete = entries.len() - replayed;
     tracing::info!(path = %path.display(), replayed, obsolete, "journal replayed");
-    Ok(file.len() >= journal::RING_START)
+    Ok(file)
+}
+
+fn without_tail_journal(root: &Path) -> String {
+    format!(
+        "To go on without its records, move the journal's folder out of the data directory and create the empty file \
+         {}; a broker fetches them from the other replicas",
+        root.join(ACCEPTANCE).display()
+    )
 }
 
 /// Writes and syncs the entries of one segment. Returns how many of them were still valid.

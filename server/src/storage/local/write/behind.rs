@@ -4,10 +4,10 @@
 //! | before | the log |
 //! | --- | --- |
 //! | a sync, or a copy of the segment | [stores](LocalLog::store_tail) its tail |
-//! | any other write to the segment, or a roll | [ends](LocalLog::end_tail) its tail |
+//! | any other write to the segment, or a roll | ends its tail |
 //! | a truncation, a reopening, a cleaning, a move, a deletion or a clean stop | [leaves](LocalLog::leave_tail_journal) the journal |
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::ops::Range;
 use std::rc::Rc;
@@ -26,11 +26,14 @@ use crate::sys::Sys;
 pub(in crate::storage) struct Behind<S: Sys> {
     activity: RefCell<LogActivity>,
     member: RefCell<Option<Rc<Member<S>>>>,
+    /// The active segment may have had a tail, also in an earlier run.
+    may_have_reserved: Cell<bool>,
 }
 
 impl<S: Sys> Behind<S> {
-    pub(in crate::storage::local) fn new(end: Offset) -> Self {
-        Self { activity: RefCell::new(LogActivity::new(end)), member: RefCell::default() }
+    pub(in crate::storage::local) fn new(end: Offset, active_bytes: u64) -> Self {
+        let activity = RefCell::new(LogActivity::new(end));
+        Self { activity, member: RefCell::default(), may_have_reserved: Cell::new(active_bytes > 0) }
     }
 
     pub(super) fn tail(&self) -> Option<Rc<SegmentTail<S>>> {
@@ -57,7 +60,23 @@ impl<S: Sys> Writer<S> {
         if member.as_ref().is_none_or(|member| member.is_gone()) {
             *member = self.files.disk().behind.as_ref()?.join(self.files.directory(), || self.on_tail_failure());
         }
-        member.as_ref()?.begin_tail(self.machine.borrow().active().base, self.files.active_log(), end)
+        let tail = member.as_ref()?.begin_tail(self.machine.borrow().active().base, self.files.active_log(), end)?;
+        self.behind.may_have_reserved.set(true);
+        Some(tail)
+    }
+
+    /// Completes the file of a segment that ends, and releases the blocks behind it. A killed run may have left some.
+    /// XFS also keeps its own preallocation for good in a file that has ever had a reservation.
+    pub(super) async fn end_tail(&self) -> io::Result<()> {
+        let may_have_reserved = self.behind.may_have_reserved.take() && self.files.disk().behind.is_some();
+        let bytes = self.machine.borrow().written_bytes();
+        match self.behind.tail() {
+            Some(tail) => tail.end().await,
+            None if may_have_reserved && !self.direct_io.is_open() => {
+                self.sys.truncate(&self.files.active_log(), bytes).await
+            }
+            None => Ok(()),
+        }
     }
 
     fn on_tail_failure(&self) -> OnFailure {
@@ -97,19 +116,16 @@ impl<S: Sys> LocalLog<S> {
     /// Waits until the active segment's file has everything that is written now.
     ///
     /// # Errors
-    /// The file cannot take it, and the log is fenced. The same holds for the next two methods.
+    /// The file cannot take it, and the log is fenced.
     pub(in crate::storage::local) async fn store_tail(&self) -> io::Result<()> {
         let Some(tail) = self.behind.tail() else { return Ok(()) };
         tail.store().await
     }
 
-    /// Waits until the active segment's file is complete, and nothing else writes to it.
-    pub(super) async fn end_tail(&self) -> io::Result<()> {
-        let Some(tail) = self.behind.tail() else { return Ok(()) };
-        tail.end().await
-    }
-
     /// Ends the tail, and makes sure that no entry so far is ever replayed. The next append may join again.
+    ///
+    /// # Errors
+    /// Entries may still be replayed.
     pub(in crate::storage) async fn leave_tail_journal(&self) -> io::Result<()> {
         let Some(member) = self.behind.member.borrow().clone() else { return Ok(()) };
         Box::pin(self.files.retry_opening(|| member.revoke())).await
