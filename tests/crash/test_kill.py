@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from crash.check import assert_nothing_lost, consume_all, epochs_of_reference, read_acknowledged
+from crash.write_behind import FORCED, KILLS_MAX, stored_end
 from harness.waiting import until
 from harness.paths import TESTS
 from harness.records import assert_same, by_partition, numbered, random_bytes
@@ -102,11 +103,26 @@ def create_topics(broker, **configs) -> dict[str, int]:
     return topics
 
 
-@pytest.mark.parametrize("way", ["default", "strict", "strict direct", "strict inline"])
-@pytest.mark.default_cases(way=["default", "strict", "strict direct"])
+def is_ahead_of_segments(load, directory) -> bool:
+    ends = {(it.topic, it.partition): it.offset + 1 for it in read_acknowledged(load.path) if it.offset is not None}
+    return any(stored_end(directory, *place) < end for place, end in ends.items())
+
+
+WAYS = {
+    "default": {},
+    "strict": {},
+    "strict direct": {"corelane.append.engine": "direct"},
+    "strict inline": {"corelane.append.engine": "inline"},
+    "behind": FORCED,
+    "behind epoll": FORCED | {"corelane.io.engine": "epoll"},
+}
+
+
+@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.default_cases(way=["default", "strict", "strict direct", "behind"])
 @pytest.mark.smoke(way=["default"])
 def test_kills_under_load(brokers, broker_kind, loads, tmp_path, full, way, capsys):
-    settings = {"corelane.append.engine": way.split()[1]} if " " in way else {}
+    settings = WAYS[way]
     seed = random.randrange(1 << 32)
     chance = random.Random(seed)
     print(f"seed {seed}")
@@ -122,10 +138,13 @@ def test_kills_under_load(brokers, broker_kind, loads, tmp_path, full, way, caps
     # The reference needs some ten seconds for each start after a kill.
     cycles = CYCLES_OF_REFERENCE if broker.is_reference else CYCLES_FULL if full else CYCLES_DEFAULT
     restart_to_ack_ms = []
-    for _ in range(cycles):
+    needs_replay = "behind" in way
+    while len(restart_to_ack_ms) < cycles or needs_replay:
+        assert len(restart_to_ack_ms) < cycles + KILLS_MAX, "after each kill, the segments had all records"
         time.sleep(chance.uniform(0.2, 2.0))
         broker.kill()
         load.await_quiet()
+        needs_replay = needs_replay and not is_ahead_of_segments(load, broker.directory)
         restarted_ns = time.monotonic_ns()
         broker.start()
         restart_to_ack_ms.append((load.acknowledged_after(restarted_ns) - restarted_ns) / 1e6)

@@ -9,6 +9,7 @@ import time
 
 import confluent_kafka
 import pytest
+from crash.write_behind import FORCED, LOGGING, replayed_entries
 from harness.broker import Corelane
 from harness.paths import TESTS
 from harness.topics import create_topic
@@ -112,11 +113,19 @@ def copying(tmp_path):
         each.kill()
 
 
-def test_kills_with_transactions(brokers, broker_kind, copying, full, capsys):
+@pytest.mark.parametrize("engine", ["default", "behind"])
+@pytest.mark.default_cases(engine=["default"])
+def test_kills_with_transactions(brokers, broker_kind, copying, full, engine, capsys):
     seed = random.randrange(1 << 32)
     chance = random.Random(seed)
     print(f"seed {seed}")
-    broker = brokers.create(broker_kind, **{"group.initial.rebalance.delay.ms": 0}).start()
+    broker = brokers.create(broker_kind, **{"group.initial.rebalance.delay.ms": 0})
+    if engine == "behind":
+        if broker.is_reference:
+            pytest.skip("a setting that only Corelane has")
+        broker.settings |= FORCED
+        broker.before = LOGGING
+    broker.start()
     for topic in ("source", "target"):
         create_topic(broker, topic, partitions=PARTITIONS)
     writer, copier, reader = Writer(broker, "source"), copying(broker), Reader(broker)
@@ -131,7 +140,7 @@ def test_kills_with_transactions(brokers, broker_kind, copying, full, capsys):
                 assert time.monotonic() < deadline, f"nothing is copied any more in cycle {cycle}\n{copier.story()}"
             print(f"cycle {cycle}: went on after {time.monotonic() - begun:.1f} s")
             time.sleep(chance.uniform(0, 0.3))
-            what = chance.choice(("broker", "program", "both"))
+            what = chance.choice(("broker", "both") if engine == "behind" else ("broker", "program", "both"))
             if what != "program":
                 broker.kill()
             if what != "broker":
@@ -151,5 +160,6 @@ def test_kills_with_transactions(brokers, broker_kind, copying, full, capsys):
     reader.count()
     for partition, values in enumerate(reader.values):
         assert values == [b"copy of %d" % number for number in range(partition, writer.count, PARTITIONS)]
+    assert engine != "behind" or replayed_entries(broker)
     with capsys.disabled():
         print(f"\n{broker_kind}: {cycles} kills, {writer.count} records copied once")

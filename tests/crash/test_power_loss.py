@@ -9,6 +9,7 @@ import pytest
 from crash.journal_files import has_wrapped, journals, segments
 from crash.power import Rack
 from crash.power_load import PowerLoad
+from crash.write_behind import FORCED, tail_journals
 from harness.batch import CONTROL, decode_all, small
 from harness.newest_kafka import QUICK_GROUPS
 from harness.session import Session, until_ready
@@ -43,12 +44,14 @@ def start_rack(tmp_path, file_system, nodes, request):
         yield start
 
 
-@pytest.mark.default_cases(nodes=[1])
-@pytest.mark.default_cases(file_system=["ext4"])
-def test_losses_under_load(start_rack, file_system, nodes, full, record_property):
+@pytest.mark.parametrize("engine", ["default", "behind"])
+@pytest.mark.default_cases(nodes=[1], engine=["default"])
+@pytest.mark.default_cases(file_system=["ext4"], engine=["default"])
+@pytest.mark.default_cases(nodes=[1], file_system=["xfs"], engine=["behind"])
+def test_losses_under_load(start_rack, file_system, nodes, engine, full, record_property):
     seed = random.randrange(1 << 32)
     print(f"seed {seed}")
-    rack = start_rack({"corelane.journal.bytes": 256 << 10})
+    rack = start_rack({"corelane.journal.bytes": 256 << 10} | (FORCED if engine == "behind" else {}))
     load, seen = PowerLoad(rack, random.Random(seed)), Counter()
     losses = LOSSES_FULL if full else LOSSES_DEFAULT
     while seen["losses"] < losses or not all(seen.values()):
@@ -61,6 +64,8 @@ def test_losses_under_load(start_rack, file_system, nodes, full, record_property
         seen["losses"] += 1
         seen["records only in journals"] += load.count_only_in_journals()
         seen["wrapped journals"] += sum(has_wrapped(it) for machine in rack.machines for it in journals(machine.data))
+        if engine == "behind":
+            seen["tail journals"] += sum(len(tail_journals(machine.data)) for machine in rack.machines)
         seen["rolls of one log"] = len(segments(rack.machines[0].data, "rolling", 0)) - 1
         rack.start()
         lost = load.lost()

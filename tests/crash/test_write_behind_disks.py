@@ -1,0 +1,156 @@
+"""The disk of logs that are written behind fills up, or stops answering."""
+
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import pytest
+
+from crash.power import Machine
+from crash.write_behind import (
+    KILLS_MAX,
+    PARTITIONS,
+    POOL_BYTES,
+    TOPIC,
+    Ledger,
+    forced,
+    place_on,
+    traces,
+)
+from harness.disk_moves import ask_for
+from harness.errors import KAFKA_STORAGE_ERROR
+from harness.machine import NO_FLOOR, SmallDisk
+from harness.session import Session
+from harness.topics import create_topic
+from harness.waiting import until
+from start.test_log_directories import form
+
+DISK_BYTES = 320 << 20
+FLOOR = "corelane.log.dir.min.free.bytes"
+
+
+@pytest.fixture
+def start_on(brokers, tmp_path, request):
+    def start(file_system, settings):
+        disk = SmallDisk(tmp_path / "disk", DISK_BYTES, file_system)
+        request.addfinalizer(disk.unmount)
+        broker = brokers.create("corelane-2", **forced(**settings))
+        place_on(broker, disk)
+        create_topic(broker.start(), TOPIC, PARTITIONS)
+        return broker, disk
+
+    return start
+
+
+def write_until_refused(broker, ledger):
+    with Session(broker.address) as session:
+        while not (errors := ledger.offer(session)):
+            pass
+    assert errors == {KAFKA_STORAGE_ERROR}
+
+
+def write_until_accepted(broker, ledger):
+    with Session(broker.address) as session:
+        until("all partitions take records", lambda: not ledger.offer(session))
+
+
+@pytest.mark.parametrize("file_system", ["ext4", "xfs"])
+@pytest.mark.parametrize("floor_bytes", [0, 8 << 20])
+@pytest.mark.parametrize("end", ["none", "kill", "stop"])
+@pytest.mark.default_cases(file_system=["ext4"], floor_bytes=[0], end=["none", "kill"])
+@pytest.mark.default_cases(file_system=["xfs"], floor_bytes=[8 << 20], end=["stop"])
+def test_a_full_disk_refuses_producers_and_loses_nothing(start_on, file_system, floor_bytes, end):
+    (broker, disk), ledger = start_on(file_system, {FLOOR: floor_bytes}), Ledger()
+    ledger.write_behind(broker)
+    disk.leave(floor_bytes + 2 * POOL_BYTES)
+    write_until_refused(broker, ledger)
+    if end != "none":
+        getattr(broker, end)()
+        broker.start()
+    disk.free()
+    write_until_accepted(broker, ledger)
+    ledger.assert_kept(broker)
+    broker.stop()
+    assert traces(disk.outside(broker.directory)) == []
+
+
+@pytest.mark.parametrize("file_system", ["ext4", "xfs"])
+@pytest.mark.default_cases(file_system=["xfs"])
+def test_a_replay_needs_no_free_space(start_on, file_system):
+    (broker, disk), ledger = start_on(file_system, NO_FLOOR), Ledger()
+    ledger.kill_ahead_of_segments(broker, disk.outside(broker.directory))
+    disk.fill()
+    ledger.assert_kept(broker.start())
+
+
+@contextmanager
+def frozen(disk, mount_point):
+    """Writes to this file system wait. The shell thaws it also if the test is killed."""
+    script = 'mountpoint -q "$0" && fsfreeze --freeze "$0" && { echo frozen; read -r _; fsfreeze --unfreeze "$0"; }'
+    command = [*disk.inside, "sh", "-c", script, mount_point]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True) as shell:
+        assert shell.stdout.readline() == b"frozen\n"
+        yield
+
+
+@pytest.fixture
+def machine(tmp_path, file_system):
+    machine = Machine(tmp_path / "disk", file_system)
+    yield machine
+    machine.unmount()
+
+
+@pytest.mark.parametrize("file_system", ["ext4", "xfs"])
+@pytest.mark.default_cases(file_system=["ext4"])
+def test_a_hung_device_does_not_starve_another(machine, brokers, tmp_path):
+    good, bad = tmp_path / "good", machine.mount_point / "data"
+    # One shard has the logs of both disks.
+    broker = brokers.create("corelane-1", **forced(**{"log.dirs": f"{good},{bad}", "metadata.log.dir": good}))
+    broker.before = machine.inside
+    form(broker)
+    broker.start()
+    free, held = Ledger("free", 2), Ledger("held", 2)
+    for ledger, directory in (free, good), (held, bad):
+        ask_for(broker.address, directory, ledger.topic, range(2))
+        create_topic(broker, ledger.topic, 2)
+        assert len(list(machine.outside(directory).glob(f"{ledger.topic}-?"))) == 2
+    held.write_behind(broker)
+    with ThreadPoolExecutor(1) as thread:
+        with frozen(machine, machine.cache):
+            writing = thread.submit(held.write, broker, 4 * POOL_BYTES // held.value_bytes_max)
+            free.write_behind(broker, 8 * POOL_BYTES)
+            free.assert_kept(broker)
+            assert not writing.done(), "the hung device has taken more than its pool"
+        writing.result()
+    held.assert_kept(broker)
+    broker.kill()
+    broker.start()
+    for ledger in free, held:
+        ledger.assert_kept(broker)
+
+
+@pytest.mark.parametrize("file_system", ["ext4", "xfs"])
+@pytest.mark.default_cases(file_system=["xfs"])
+def test_a_snapshot_of_a_frozen_file_system_has_every_acknowledged_record(machine, brokers):
+    """A frozen file system holds the shard at its next write to the page cache, with any engine."""
+    broker, ledger, before = brokers.create("corelane-2", **forced()), Ledger(), Ledger()
+    place_on(broker, machine)
+    create_topic(broker.start(), TOPIC, PARTITIONS)
+    snapshot = machine.image.with_name("snapshot")
+    for _ in range(KILLS_MAX):
+        with ledger.load(broker):
+            ledger.write_behind(broker, POOL_BYTES)
+            before.logs = [log.copy() for log in ledger.logs]
+            with frozen(machine, machine.mount_point):
+                subprocess.run([*machine.inside, "cp", "--sparse=always", machine.image, snapshot], check=True)
+                is_lacking = before.lacking(machine.data)
+        if is_lacking:
+            break
+    else:
+        pytest.fail("at each freeze, the segments had all records")
+    ledger.write(broker)
+    ledger.assert_kept(broker)
+    broker.stop()
+    machine.image = snapshot
+    machine.boot()
+    before.assert_kept(broker.start())
