@@ -3,7 +3,7 @@
     python3 tests/simulation/plant.py [--work FOLDER] [--edits-only] [GROUP] [NUMBER...]
 
 The groups are `replication`, `quorum`, `decisions`, `failover`, `groups`, `bad-days`, `tail-cache`, `journal`,
-`late-requests`, `moves`, `size` and `tiered`.
+`behind`, `late-requests`, `moves`, `size` and `tiered`.
 
 Numbers without a group are those of the first; without either, all mistakes are made. The working tree is copied and
 compiled once, with every mistake behind a switch that an environment variable sets. Each mistake names the checks that
@@ -19,6 +19,7 @@ from pathlib import Path
 
 from planting import (
     bad_days,
+    behind,
     decisions,
     failover,
     groups,
@@ -44,6 +45,7 @@ GROUPS = {
     "bad-days": bad_days.MISTAKES,
     "tail-cache": tail_cache.MISTAKES,
     "journal": journal.MISTAKES,
+    "behind": behind.MISTAKES,
     "late-requests": late_requests.MISTAKES,
     "moves": moves.MISTAKES,
     "size": size.MISTAKES,

@@ -43,7 +43,8 @@ pub const DIRECT_WRITE_BYTES_PER_MS_MIN: u64 = 300_000;
 pub const DIRECT_WRITE_SAMPLE_MS: u64 = 500;
 /// Bytes of the trial write before a tail journal is opened.
 pub const TRIAL_WRITE_BYTES: u64 = 2 * 1024 * 1024;
-/// One of so many trial writes must be fast.
-pub const TRIAL_WRITES_MAX: u32 = 3;
+/// One of so many trial writes must be fast. They compete with the writeback of the same logs.
+pub const TRIAL_WRITES_MAX: u32 = 10;
+pub const TRIAL_WRITE_INTERVAL_MS: u64 = 20;
 /// The time until a slow or failing device gets its next trial.
 pub const DIRECT_WRITE_PAUSE_MS: u64 = 30_000;

@@ -66,8 +66,8 @@ MISTAKES = {
             ),
             Edit(
                 "server/src/storage/local/write/sync.rs",
-                "        for log in self.unsynced.begin_sync(first, target.segment(), &self.files) {\n",
-                "        for log in self.unsynced.begin_sync(first, target.segment(), &self.files) {\n"
+                "        for log in logs {\n",
+                "        for log in logs {\n"
                 "            if self.omits_sync.get() { continue; }\n",
             ),
             Edit(

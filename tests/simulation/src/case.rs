@@ -368,7 +368,9 @@ pub fn settings(machine: &Machine, address: SocketAddr, further: &[(&str, &str)]
     let further = further.iter().copied().chain(forced).map(|(name, value)| Setting::built_in(name, value));
     // Disks fill up unless a case asks for a floor.
     let no_floor = Setting::built_in(corelane_core::config::FLOOR_SETTING, "0");
-    let all: Vec<Setting> = std::iter::once(no_floor).chain(further).chain(listeners).collect();
+    // The smallest pool, which only the engine `behind` uses.
+    let tail_buffers = Setting::built_in("corelane.write.behind.bytes", "262144");
+    let all: Vec<Setting> = [no_floor, tail_buffers].into_iter().chain(further).chain(listeners).collect();
     let (config, _notices) = BrokerConfig::from_settings(&all).expect("is a configuration");
     let bounds = machine.0.bounds.get();
     Settings {

@@ -378,6 +378,13 @@ impl Machine {
         self.0.processes.borrow().iter().for_each(|process| process.0.alive.set(false));
     }
 
+    /// Shuts the machine down cleanly, and boots it again. No process may run.
+    pub fn reboot(&self) {
+        assert!(!self.runs_process(), "the process has ended before");
+        self.0.disk.borrow_mut().sync_all();
+        self.0.boots.update(|boots| boots + 1);
+    }
+
     /// Points that the disk has passed.
     #[must_use]
     pub fn points(&self) -> u64 {

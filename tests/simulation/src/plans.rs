@@ -37,14 +37,16 @@ pub const SMALL_JOURNAL: (&str, &str) = ("corelane.journal.bytes", "65536");
 pub const DIRECT: (&str, &str) = ("corelane.append.engine", "direct");
 /// Strict topics write their segments through the page cache, and sync them.
 pub const INLINE: (&str, &str) = ("corelane.append.engine", "inline");
+/// All plain topics are written behind, and strict topics use journals.
+pub const BEHIND: (&str, &str) = ("corelane.append.engine", "behind");
 
-/// A setting for the appends to strict topics. Any five consecutive seeds have all of them.
+/// A setting for the appends. Any five consecutive seeds have all of them.
 #[must_use]
 pub fn engine_of(seed: u64) -> (&'static str, &'static str) {
     match seed % 5 {
         0 => SMALL_JOURNAL,
         1 => DIRECT,
-        2 => ("corelane.append.engine", "journal"),
+        2 => BEHIND,
         3 => INLINE,
         _ => ("corelane.journal.bytes", "300000"),
     }

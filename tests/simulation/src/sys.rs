@@ -255,7 +255,7 @@ impl SimulatedSys {
             Outcome::Opened(inode, lock) => {
                 Ok(SimulatedFile { inode, writable, by_blocks: false, _lock: lock, descriptor })
             }
-            Outcome::Done => unreachable!("an open yields a file"),
+            Outcome::Done | Outcome::Written(_) => unreachable!("an open yields a file"),
         }
     }
 }
@@ -614,10 +614,12 @@ impl Sys for SimulatedSys {
             assert!(bounds.all(|bound| bound.is_multiple_of(BLOCK_BYTES)), "a direct write has aligned blocks");
             assert_eq!(position.0 % BLOCK_BYTES as u64, 0, "a direct write begins at the bounds of a block");
             let inode = inode?;
-            let bytes = Bytes::from(slices.concat());
-            let count = bytes.len();
+            let operation = Operation::WriteDirect(inode, position_of(position), slices.concat().into());
             sys.machine().modified.borrow_mut().insert(inode, sys.wall());
-            sys.change_off_shard(Operation::Write(inode, position_of(position), bytes), SYNC_NS).await.map(|()| count)
+            match sys.change(operation, Some(SYNC_NS)).await? {
+                Outcome::Written(count) => Ok(count),
+                _ => unreachable!("a direct write yields a count"),
+            }
         }
     }
 

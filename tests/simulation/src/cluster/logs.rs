@@ -49,9 +49,9 @@ impl Cleanup {
     }
 }
 
-/// Reads the segments of a partition; empty if there are none.
+/// Reads the segments of a partition, with their ends from the tail journals; empty if there are none.
 pub(super) fn read(machine: &Machine, partition: Partition) -> ReplicaLog {
-    read_by(machine, partition, |path| machine.file(path))
+    read_by(machine, partition, |path| machine.0.disk.borrow().replayed_contents(path.as_ref()))
 }
 
 /// The batches on the device, from the start of the log up to the first gap.

@@ -28,7 +28,11 @@ impl Disk {
     }
 
     pub(crate) fn file_delay_ms(&self, operation: &Operation) -> u64 {
-        let (Operation::Sync(inode) | Operation::WriteBlocks(inode, ..)) = operation else { return 0 };
+        let (Operation::Sync(inode) | Operation::WriteBlocks(inode, ..) | Operation::WriteDirect(inode, ..)) =
+            operation
+        else {
+            return 0;
+        };
         if let Some(FileFault::Delay { ms }) = self.file_faults.get(inode) { *ms } else { 0 }
     }
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use corelane_core::limits::BLOCK_BYTES;
-use corelane_core::log::journal::{self, HEADER_POSITIONS};
+use corelane_core::log::journal::{self, HEADER_POSITIONS, TailJournalId};
 
 use super::Disk;
 use super::names::Inode;
@@ -21,6 +21,8 @@ pub struct JournalUse {
     pub wraps: u64,
     /// Entries whose bytes a loss of power took from their segments.
     pub only_copies: u64,
+    /// Those of write-behind, including the guards.
+    pub direct_writes: u64,
 }
 
 impl AddAssign for JournalUse {
@@ -28,6 +30,7 @@ impl AddAssign for JournalUse {
         self.frames += other.frames;
         self.wraps += other.wraps;
         self.only_copies += other.only_copies;
+        self.direct_writes += other.direct_writes;
     }
 }
 
@@ -50,7 +53,7 @@ impl Disk {
         let is_frame = |bytes: &[u8]| bytes.iter().take(BLOCK_BYTES).any(|byte| *byte != 0);
         if position >= RING_START && self.journals.values().any(|journal| *journal == inode) && is_frame(bytes) {
             let wraps = position == RING_START && is_frame(&self.read(inode, position, BLOCK_BYTES));
-            self.journal_use += JournalUse { frames: 1, wraps: wraps.into(), only_copies: 0 };
+            self.journal_use += JournalUse { frames: 1, wraps: wraps.into(), ..JournalUse::default() };
         }
     }
 
@@ -59,6 +62,28 @@ impl Disk {
             self.names.find(segment).is_ok_and(|inode| self.read(inode, *position, bytes.len()) != bytes)
         };
         self.journal_use.only_copies += self.journal_entries(|_| true).into_iter().filter(is_lost).count() as u64;
+    }
+
+    /// A segment as a start after a kill would find it: with the entries of the tail journals.
+    pub(crate) fn replayed_contents(&self, segment: &Path) -> Option<Bytes> {
+        let mut contents = self.contents(segment)?;
+        let folder = segment.parent()?;
+        let root = folder.parent()?;
+        let names = self.list(root).ok()?.into_iter().filter(|entry| entry.is_directory);
+        let paths = names.filter(|entry| TailJournalId::of_name(&entry.name).is_some()).map(|it| root.join(it.name));
+        for file in paths.filter_map(|path| self.contents(&path.join(TailJournalId::FILE))) {
+            let mut replayed = Vec::from(contents);
+            for (to, bytes) in journal::read(&file).entries {
+                let position = usize::try_from(to.position.0).expect("files fit in memory");
+                let is_valid = root.join(to.folder).join(format!("{:020}.log", to.segment.0)) == segment
+                    && self.names.find(&folder.join(to.token.file().name())).is_ok();
+                if is_valid && position <= replayed.len() {
+                    replayed.splice(position..replayed.len().min(position + bytes.len()), bytes.iter().copied());
+                }
+            }
+            contents = replayed.into();
+        }
+        Some(contents)
     }
 
     /// The entries on the device for the wanted folders, if their tokens are there too.

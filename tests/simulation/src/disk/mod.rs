@@ -4,6 +4,7 @@
 //! crash, each operation in progress is randomly done, not done or, for a write, half done.
 
 mod aims;
+mod direct_writes;
 pub mod file;
 mod file_faults;
 pub mod journals;
@@ -91,6 +92,8 @@ pub enum Operation {
     Write(Inode, usize, Bytes),
     /// Write past the page cache, onto the device.
     WriteBlocks(Inode, usize, Bytes),
+    /// Write past the page cache, without a sync.
+    WriteDirect(Inode, usize, Bytes),
     /// fdatasync.
     Sync(Inode),
     /// Set the length.
@@ -111,6 +114,8 @@ pub enum Operation {
 #[derive(Debug, Clone)]
 pub enum Outcome {
     Done,
+    /// The count of a direct write.
+    Written(usize),
     /// A file, and the guard of its lock.
     Opened(Inode, Option<Arc<()>>),
 }
@@ -139,6 +144,8 @@ pub struct Disk {
     pub(crate) journal_use: JournalUse,
 
     in_flight: BTreeMap<OperationId, Begun>,
+    /// The direct writes of a killed process that are still in flight, with their positions.
+    late_writes: BTreeMap<Inode, (usize, Bytes)>,
     next_operation: OperationId,
     writes: u64,
     syncs: u64,
@@ -182,6 +189,7 @@ impl Disk {
             journals: BTreeMap::new(),
             journal_use: JournalUse::default(),
             in_flight: BTreeMap::new(),
+            late_writes: BTreeMap::new(),
             next_operation: 0,
             writes: 0,
             syncs: 0,
@@ -269,12 +277,13 @@ impl Disk {
         if !self.passes_point() {
             return None;
         }
+        self.assert_no_direct_write(&operation);
         let below = match &operation {
             Operation::Sync(inode) => self.files.get(inode).map_or(0, File::changes),
             _ => self.names.changes(),
         };
         let counter = match operation {
-            Operation::Write(..) | Operation::WriteBlocks(..) => Some(&mut self.writes),
+            Operation::Write(..) | Operation::WriteBlocks(..) | Operation::WriteDirect(..) => Some(&mut self.writes),
             Operation::Sync(_) => Some(&mut self.syncs),
             Operation::SyncDirectory(_) => Some(&mut self.directory_syncs),
             _ => None,
@@ -317,6 +326,9 @@ impl Disk {
                     let part = self.random.index(bytes.len().max(1));
                     self.file(inode).write(position, &bytes.slice(..part));
                 }
+                (1, Operation::WriteDirect(inode, position, bytes)) => {
+                    self.late_writes.insert(inode, (position, bytes));
+                }
                 (1, Operation::WriteBlocks(inode, position, bytes)) => {
                     let file = self.files.entry(inode).or_default();
                     file.tear_through(position, &bytes, &mut self.random);
@@ -345,6 +357,7 @@ impl Disk {
         }
         if crash == Crash::PowerLoss {
             self.names.lose_power(&mut self.random);
+            self.late_writes.clear();
             self.count_only_copies();
             self.has_writeback_error = false;
         }
@@ -355,7 +368,7 @@ impl Disk {
 
     fn fault(&mut self, begun: &Begun) -> Option<io::Error> {
         match &begun.operation {
-            Operation::Write(inode, position, bytes) => {
+            Operation::Write(inode, position, bytes) | Operation::WriteDirect(inode, position, bytes) => {
                 let fails = self.faults.failing_write == Some(begun.number)
                     || self.has_fault(*inode, FileFault::FailWrites)
                     || self.random.chance(self.faults.write_errors_per_mille);
@@ -445,6 +458,7 @@ impl Disk {
                 return Ok(Outcome::Opened(inode, Some(lock)));
             }
             Operation::Write(inode, position, bytes) => self.file(*inode).write(*position, bytes),
+            Operation::WriteDirect(inode, position, bytes) => return Ok(self.write_direct(*inode, *position, bytes)),
             Operation::WriteBlocks(inode, position, bytes) => match self.planted {
                 Planted::SyncDoesNothing => self.file(*inode).write(*position, bytes),
                 _ => {
@@ -634,6 +648,9 @@ impl fmt::Display for Operation {
             Self::Write(inode, position, bytes) => write!(f, "write file {inode} at {position}, {} bytes", bytes.len()),
             Self::WriteBlocks(inode, position, bytes) => {
                 write!(f, "write blocks of file {inode} at {position}, {} bytes", bytes.len())
+            }
+            Self::WriteDirect(inode, position, bytes) => {
+                write!(f, "write file {inode} directly at {position}, {} bytes", bytes.len())
             }
             Self::Sync(inode) => write!(f, "sync file {inode}"),
             Self::Truncate(inode, len) => write!(f, "truncate file {inode} to {len}"),

@@ -33,6 +33,7 @@ impl Disk {
     /// `StorageFull`, and nothing is reserved.
     pub fn reserve(&mut self, inode: Inode, end: usize) -> io::Result<()> {
         self.reach_file(inode)?;
+        self.finish_late_write(inode);
         if self.fits(inode, end).is_some() {
             return Err(io::ErrorKind::StorageFull.into());
         }

@@ -74,6 +74,7 @@ impl Disk {
         match operation {
             Operation::Write(inode, ..)
             | Operation::WriteBlocks(inode, ..)
+            | Operation::WriteDirect(inode, ..)
             | Operation::Sync(inode)
             | Operation::Truncate(inode, _) => self.reach_file(*inode),
             Operation::Open(path, _)

@@ -4,6 +4,7 @@
 //! every acknowledged record. Further runs interrupt the scenario at its disk points, with torn and reordered writes.
 //! `plant.py journal` makes the mistakes that these tests are for.
 
+mod behind;
 mod entries;
 mod faults;
 mod moves;

@@ -39,6 +39,8 @@ pub(super) struct Node {
     pub(super) settings: RefCell<Vec<Setting>>,
     pub(super) expected: RefCell<BTreeMap<Partition, Expected>>,
     pub(super) records_sent: Cell<usize>,
+    /// The scenario ends with a kill, or forgets these promises.
+    pub(super) promises_plain_records: Cell<bool>,
     stop: Signal,
     /// The crash of this run. Its point counts from `first_point`.
     crash: Option<CrashAt>,
@@ -60,6 +62,7 @@ impl Node {
             directories: Cell::new(&[ROOT]),
             expected: RefCell::default(),
             records_sent: Cell::new(0),
+            promises_plain_records: Cell::new(false),
             stop: Signal::default(),
             crash,
             first_point: Cell::new(None),

@@ -34,7 +34,7 @@ pub(super) struct Expected {
     /// Earlier records must stay deleted.
     deleted_below: i64,
     sent: BTreeSet<usize>,
-    /// By offset, those that were acknowledged or fetched while the topic was strict.
+    /// By offset, those that were acknowledged or fetched while the topic was strict, and perhaps plain ones.
     pub(super) promised: BTreeMap<i64, usize>,
 }
 
@@ -134,7 +134,7 @@ impl Node {
         let response = link.answer::<ProduceRequest>().await.expect("the node answers");
         let part = &response.responses[0].partition_responses[0];
         self.expect(partition, |expected| {
-            if part.error_code.is_none() && expected.is_strict {
+            if part.error_code.is_none() && (expected.is_strict || self.promises_plain_records.get()) {
                 assert_eq!(expected.promised.insert(part.base_offset.0, number), None, "an offset is used twice");
             }
         });

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use corelane_core::base::FilePosition;
-use corelane_core::limits::{TRIAL_WRITE_BYTES, TRIAL_WRITES_MAX};
+use corelane_core::limits::{TRIAL_WRITE_BYTES, TRIAL_WRITE_INTERVAL_MS, TRIAL_WRITES_MAX};
 use corelane_core::log::blocks::into_bytes;
 use corelane_core::log::journal::{TailJournalId, guard_contents};
 use corelane_core::log::write_behind::is_fast;
@@ -35,6 +35,7 @@ pub(super) async fn create_guard<S: Sys>(sys: &S, root: &Path, id: TailJournalId
         if !is_trial || is_fast(contents.len() as u64, sys.now().since_ns(begun)) {
             return sys.sync_data(&file).await.map(|()| true);
         }
+        sys.sleep_until(sys.now().plus_ms(TRIAL_WRITE_INTERVAL_MS)).await;
     }
     Ok(false)
 }

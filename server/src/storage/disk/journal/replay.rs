@@ -97,7 +97,8 @@ async fn replay<S: Sys>(sys: &S, root: &Path, path: &Path, kind: Kind) -> io::Re
         }
     };
     for_each_at_most(FILES_AT_ONCE_MAX, segments, &replay_one).await;
-    if let Some(error) = failure.take() {
+    // A gap in a tail journal makes its later entries fail too.
+    if let Some(error) = failure.take().filter(|_| kind != Kind::Tail || error.is_none()) {
         let message = format!("{error}. Keep this journal, which has acknowledged records, and repair the cause");
         let message = if kind == Kind::Strict { message } else { format!("{message}. {}", without_tail_journal(root)) };
         return Err(io::Error::new(error.kind(), message));

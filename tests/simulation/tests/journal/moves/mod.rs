@@ -9,7 +9,7 @@ use corelane_core::limits::{JOURNAL_CHECKPOINT_MS_MAX, JOURNAL_LARGE_WRITE_BYTES
 use corelane_simulation::case::CrashAt;
 use corelane_simulation::disk::{Crash, FileFault};
 use corelane_simulation::machine::Simulation;
-use corelane_simulation::plans::DIRECT;
+use corelane_simulation::plans::{BEHIND, DIRECT};
 
 use self::disks::{Absence, DISKS, request};
 use super::{LIMIT_MS, Node, ORDERS, PAYMENTS, SMALL_BYTES, STRICT, Scenario, Setting};
@@ -126,6 +126,22 @@ fn a_log_with_direct_io() {
         node.move_while(async || node.produce(ORDERS, 1, 100).await).await;
         node.produce(ORDERS, 2, 100).await;
     });
+}
+
+#[test]
+fn a_log_that_is_written_behind() {
+    let scenario = async |node: &Node| {
+        node.promises_plain_records.set(true);
+        node.create_buffered(ORDERS, &[]).await;
+        for _ in 0..2 {
+            node.move_while(async || node.produce(ORDERS, 1, SMALL_BYTES).await).await;
+            node.buffer(ORDERS, 3).await;
+        }
+        node.restart(Crash::Kill).await;
+        node.promises_plain_records.set(false);
+        node.forget_promises();
+    };
+    run(&[BEHIND], scenario, KILLED, None);
 }
 
 #[test]
