@@ -21,6 +21,7 @@ from harness.connection import Connection
 from . import device
 
 RATE = "MB/s"
+FIRST_RATE = "MB/s just after the readers fell back"
 DEVICE_RATE = "the device's direct reads, MB/s"
 CPU = "CPU for a MB, µs"
 SHARE = "share of the device's rate"
@@ -83,7 +84,10 @@ def lagging(client: Client) -> Figures:
         for reader, place in places.items():
             places[reader] = client.read(reader, place, load.steps - lag)
 
-    return client.repeat(step, client.options.seconds)
+    first = client.repeat(step, client.options.seconds)
+    while min(places.values()) < lag:
+        step()
+    return client.repeat(step, client.options.seconds) | {FIRST_RATE: first[RATE]}
 
 
 def burst(client: Client) -> Figures:

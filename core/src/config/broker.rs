@@ -220,8 +220,8 @@ impl fmt::Debug for BrokerConfig {
 /// How appended records get to their files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AppendEngine {
-    /// [`Journal`](Self::Journal), but strict topics use [`Direct`](Self::Direct) in a directory that Kafka or a release
-    /// without journals has used.
+    /// [`Journal`](Self::Journal), but strict topics use [`Direct`](Self::Direct) in a directory that Kafka or a
+    /// release without journals has used.
     #[default]
     Auto,
     /// The shard writes to the page cache with a positioned write, and then syncs if the topic requires it.

@@ -22,7 +22,12 @@ pub const DIRECT_WRITES_AT_ONCE_MAX: usize = 8;
 pub const TAIL_AGE_MS_MAX: u64 = 1_000;
 /// The most disk space that a log reserves ahead. It takes as much as it appends in a round.
 pub const TAIL_RESERVED_BYTES_MAX: u64 = 32 * 1024 * 1024;
+/// It also takes at least one of this many parts of its segment so far, so that the file gets few extents.
+pub const TAIL_RESERVED_PARTS: u64 = 8;
 
+/// A log is written behind if it appends this much in a round, and stays there with half of it. Smaller writes would
+/// give the device far more requests than the page cache does.
+pub const BUSY_LOG_BYTES_MIN: u64 = 1024 * 1024;
 /// Write-behind begins if half the pool's size is appended within this time.
 pub const BUSY_ROUND_MS_MAX: u64 = 1_500;
 /// It ends if that takes longer than this. Linux writes the journal back every 30 s, which then adds at most 13 %.

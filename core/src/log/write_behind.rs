@@ -3,9 +3,9 @@
 
 use crate::base::{Monotonic, Offset};
 use crate::limits::{
-    BLOCK_BYTES, BUSY_ROUND_MS_MAX, DIRECT_WRITE_BYTES_MAX, DIRECT_WRITE_BYTES_PER_MS_MIN, DIRECT_WRITE_SAMPLE_MS,
-    LAG_MS_MIN, LAG_PAUSE_MS, RECENT_RECORDS_MS_MAX, ROUND_MS_MAX, TAIL_CHUNK_BYTES, TAIL_CHUNKS_MIN,
-    TAIL_CHUNKS_PER_LOG, TAIL_FRAME_PARTS,
+    BLOCK_BYTES, BUSY_LOG_BYTES_MIN, BUSY_ROUND_MS_MAX, DIRECT_WRITE_BYTES_MAX, DIRECT_WRITE_BYTES_PER_MS_MIN,
+    DIRECT_WRITE_SAMPLE_MS, LAG_MS_MIN, LAG_PAUSE_MS, RECENT_RECORDS_MS_MAX, ROUND_MS_MAX, TAIL_CHUNK_BYTES,
+    TAIL_CHUNKS_MIN, TAIL_CHUNKS_PER_LOG, TAIL_FRAME_PARTS,
 };
 
 const NS_PER_MS: u64 = 1_000_000;
@@ -126,10 +126,10 @@ impl LogActivity {
 
     /// Whether the log gains by write-behind. It needs less to stay there than to begin.
     #[must_use]
-    pub fn is_busy(&self, size: PoolSize, is_behind: bool, now: Monotonic) -> bool {
+    pub fn is_busy(&self, is_behind: bool, now: Monotonic) -> bool {
         let has_lagging_readers =
             self.lag.is_some_and(|(first, last)| last >= first.plus_ms(LAG_MS_MIN) && now < last.plus_ms(LAG_PAUSE_MS));
-        self.round_bytes() >= size.chunk_bytes * if is_behind { 1 } else { 2 } && !has_lagging_readers
+        self.round_bytes() >= BUSY_LOG_BYTES_MIN / if is_behind { 2 } else { 1 } && !has_lagging_readers
     }
 
     /// Notes a read from `offset` on.
@@ -256,7 +256,7 @@ mod tests {
                 let is_shard_busy = self.rounds.add(log_bytes_per_ms + other_bytes_per_ms, now);
                 self.log.add(&self.rounds, log_bytes_per_ms, end, now);
                 self.log.note_read(end.plus(-lag_ms), now);
-                is_busy = is_shard_busy && self.log.is_busy(SIZE, is_busy, now);
+                is_busy = is_shard_busy && self.log.is_busy(is_busy, now);
             }
             is_busy
         }
@@ -277,8 +277,8 @@ mod tests {
             (50_000, 0, true),
             (40_000, 0, true),
             (30_000, 0, false),
-            (10_000, 1_000_000, true),
-            (100, 1_000_000, false),
+            (20_000, 1_000_000, true),
+            (5_000, 1_000_000, false),
         ] {
             assert_eq!(shard.run(log_bytes_per_ms, other_bytes_per_ms, 0), is_busy, "{log_bytes_per_ms}");
         }

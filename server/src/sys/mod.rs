@@ -63,7 +63,8 @@ pub enum OpenMode {
     /// [`io::ErrorKind::InvalidInput`] on a file system that cannot do that, or that needs larger blocks.
     Blocks,
     /// Must exist; written past the page cache, only by [`Sys::write_direct`]. Fails with
-    /// [`io::ErrorKind::Unsupported`] unless the file system really bypasses its cache, and can [reserve](Sys::reserve).
+    /// [`io::ErrorKind::Unsupported`] unless the file system really bypasses its cache, and can
+    /// [reserve](Sys::reserve).
     Direct,
 }
 
@@ -444,9 +445,9 @@ pub trait Sys: Clone + Sized + 'static {
         position: FilePosition,
         blocks: Vec<Block>,
     ) -> impl Future<Output = io::Result<()>> + 'static;
-    /// Writes `slices` one behind the other, past the page cache and off the shard. They and `position` are block-aligned,
-    /// and the file is opened with [`OpenMode::Direct`]. Returns the count, which is not 0 but may be short. Only a sync
-    /// makes the bytes survive a loss of power.
+    /// Writes `slices` one behind the other, past the page cache and off the shard. They and `position` are
+    /// block-aligned, and the file is opened with [`OpenMode::Direct`]. Returns the count, which is not 0 but may be
+    /// short. Only a sync makes the bytes survive a loss of power.
     ///
     /// After an error any part may have been written. It goes on if its future is dropped, and even if the process is
     /// killed; [`reserve`](Self::reserve) waits for that.

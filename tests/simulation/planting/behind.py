@@ -75,7 +75,8 @@ MISTAKES = {
     ),
     "11": Mistake(
         "a failed write of a segment counts as done",
-        [Edit(TAIL, "match this.run().await {", "match this.run().await.or_else(|it| if PLANTED { Ok(()) } else { Err(it) }) {")],
+        [Edit(TAIL, "match this.run().await {",
+              "match this.run().await.or_else(|it| if PLANTED { Ok(()) } else { Err(it) }) {")],
         tests("faults::a_failed_write_of_a_segment"),
     ),
     "12": Mistake(
@@ -111,12 +112,14 @@ MISTAKES = {
     ),
     "18": Mistake(
         "a chunk is recycled before all of it is written",
-        [Edit(TAIL, "|it: &mut TailChunk| (it.start.0 + 1)", "|it: &mut TailChunk| PLANTED && it.start <= stored || (it.start.0 + 1)")],
+        [Edit(TAIL, "|it: &mut TailChunk| (it.start.0 + 1)",
+              "|it: &mut TailChunk| PLANTED && it.start <= stored || (it.start.0 + 1)")],
         WRAPS,
     ),
     "19": Mistake(
         "a frame ends within a block",
-        [Edit("core/src/log/journal/gathering.rs", "slice(..padding_bytes)", "slice(..if PLANTED { 0 } else { padding_bytes })")],
+        [Edit("core/src/log/journal/gathering.rs", "slice(..padding_bytes)",
+              "slice(..if PLANTED { 0 } else { padding_bytes })")],
         WRAPS,
     ),
     "20": Mistake(

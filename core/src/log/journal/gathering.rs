@@ -5,7 +5,7 @@ use zerocopy::IntoBytes;
 
 use super::{Checkpoint, Destination, FrameHeader, HEADER_POSITIONS, Ring};
 use crate::base::FilePosition;
-use crate::limits::{BLOCK_BYTES, TAIL_FRAME_PARTS};
+use crate::limits::{BLOCK_BYTES, DIRECT_WRITE_BYTES_MAX, TAIL_FRAME_PARTS};
 use crate::log::blocks::into_bytes;
 use crate::record::continued_checksum;
 
@@ -26,11 +26,13 @@ impl GatheringRing {
         Self { ring: Ring::new(salt, bytes), slices: vec![Bytes::new()], headers: BytesMut::new() }
     }
 
-    /// Whether an entry must wait for the next frame.
+    /// Whether an entry must wait for the next frame. The checksum of a frame holds the shard, as the copy of an append
+    /// does.
     #[must_use]
     pub fn is_frame_full(&self, to: Destination<'_>, batch_bytes: usize) -> bool {
         self.slices.len() > 1
-            && self.ring.open_bytes_with(to, batch_bytes) as u64 > self.ring.capacity / TAIL_FRAME_PARTS
+            && self.ring.open_bytes_with(to, batch_bytes) as u64
+                > DIRECT_WRITE_BYTES_MAX.min(self.ring.capacity / TAIL_FRAME_PARTS)
     }
 
     /// Whether the open frame can take an entry without overwriting a needed one.
@@ -60,7 +62,7 @@ impl GatheringRing {
         let mut slices = std::mem::replace(&mut self.slices, Vec::with_capacity(count + 1));
         self.slices.push(Bytes::new());
         let (place, mut header) = self.ring.end_frame();
-        // A kill may tear this write, so it vouches only for the length before it.
+        // A kill may tear this write, so only the next header vouches for the new length.
         self.ring.file_end = self.ring.file_end.max(place.end);
         let covered = super::checksum(header.as_bytes()).get();
         header.crc = slices.iter().fold(covered, |crc, slice| continued_checksum(crc, slice)).into();
@@ -96,5 +98,52 @@ impl GatheringRing {
     /// Lets new frames overwrite those before `checkpoint`. Its headers are written.
     pub fn free(&mut self, checkpoint: Checkpoint) {
         self.ring.free(checkpoint);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use super::*;
+    use crate::base::{Offset, ShardId};
+    use crate::log::journal::{Token, read};
+
+    const RING_BYTES: u64 = 64 * BLOCK_BYTES as u64;
+
+    /// Writes block by block, and checks after each that a replay would find all `needed` entries.
+    fn write(file: &mut Vec<u8>, start: FilePosition, slices: &[Bytes], needed: &VecDeque<(Checkpoint, Bytes)>) {
+        for (number, block) in slices.concat().chunks(BLOCK_BYTES).enumerate() {
+            let at = start.0 as usize + number * BLOCK_BYTES;
+            file.resize(file.len().max(at + BLOCK_BYTES), 0);
+            file[at..at + BLOCK_BYTES].copy_from_slice(block);
+            let contents = read(file);
+            assert_eq!(contents.error, None);
+            assert!(needed.iter().all(|(_, bytes)| contents.entries.iter().any(|(_, found)| found == bytes)));
+        }
+    }
+
+    #[test]
+    fn a_kill_within_any_write_leaves_the_needed_entries_and_no_error() {
+        let mut ring = GatheringRing::new(7, RING_BYTES);
+        let mut file = ring.headers(Checkpoint::default()).concat();
+        let mut needed = VecDeque::new();
+        for (number, bytes) in (0..100).zip([100, 9_000, 4_000, 20_000, 1].into_iter().cycle()) {
+            let position = FilePosition(number.into());
+            let to = Destination { folder: "a-0", token: Token::new(ShardId(0), 1), segment: Offset(0), position };
+            while !ring.has_room(to, bytes) {
+                needed.pop_front();
+                let (oldest, _) = needed[0];
+                write(&mut file, FilePosition(0), &ring.headers(oldest), &needed);
+                ring.free(oldest);
+            }
+            let pin = ring.checkpoint();
+            let batches = Bytes::from(vec![number; bytes]);
+            ring.add(to, vec![batches.slice(..bytes / 3), batches.slice(bytes / 3..)]);
+            let (start, slices) = ring.seal().unwrap();
+            write(&mut file, start, &slices, &needed);
+            needed.push_back((pin, batches));
+        }
+        assert!(ring.seal().is_none() && ring.checkpoint().position > 3 * RING_BYTES);
     }
 }

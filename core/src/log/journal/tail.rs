@@ -71,7 +71,8 @@ impl TailJournalId {
     }
 }
 
-/// A guard of at least `bytes`. Format version 5 refuses a later version only in a file that is longer than its headers.
+/// A guard of at least `bytes`. Format version 5 refuses a later version only in a file that is longer than its
+/// headers.
 #[must_use]
 pub fn guard_contents(bytes: u64) -> Vec<Block> {
     let mut blocks = zeros(bytes.max((RING_START + BLOCK_BYTES) as u64));

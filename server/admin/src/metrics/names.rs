@@ -266,7 +266,7 @@ metrics! {
         EXPIRED_SESSIONS: Counter "expired_broker_sessions_total", "Times that the session of a broker ran out.";
         SHARD_STALLS: Counter "shard_stalls_total", "Times that a shard looked at nothing new for 10 ms or longer.";
         WRITE_BEHIND_LOGS: Gauge "write_behind_logs", "Busy logs of a shard that bypass the page cache now.";
-        WRITE_BEHIND_BYTES: Counter "write_behind_bytes_total", "Bytes of those logs that were written with direct I/O.";
+        WRITE_BEHIND_BYTES: Counter "write_behind_bytes_total", "Bytes of such logs that went by direct I/O.";
         SHARD_DELAY_SECONDS: Histogram "shard_delay_seconds", "Time between two looks of a busy shard for new events.";
         SHARD_TURN_WAIT_SECONDS: Histogram "shard_turn_wait_seconds", "Time that long work waited for its next turn.";
         SHARD_CLASS_SECONDS: Counter "shard_class_seconds_total", "Time that a shard spent on a class of work.";

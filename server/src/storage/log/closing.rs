@@ -60,7 +60,8 @@ impl<S: Sys> PartitionLog<S> {
         let _maintenance = self.local.maintenance().await;
         self.local.syncs_ended().await;
         self.local.give_up_syncs();
-        // A folder that is only put aside needs its last records. A failing disk must not keep a topic from being deleted.
+        // A folder that is only put aside needs its last records. A failing disk must not keep a topic from being
+        // deleted.
         if let Err(error) = self.local.leave_tail_journal().await {
             tracing::warn!(partition = %self.name, %error, "the folder of a removed replica may lack its last records");
         }

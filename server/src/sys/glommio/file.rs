@@ -105,7 +105,8 @@ pub(super) async fn write_direct(
     }
 }
 
-/// A helper thread repeats what fails here: Linux before 6.9 cannot truncate in a ring, and a full XFS needs more steps.
+/// A helper thread repeats what fails here: Linux before 6.9 cannot truncate in a ring, and a full XFS needs more
+/// steps.
 pub(super) async fn resize(shard: Rc<Shard>, file: File, change: Resize) -> io::Result<()> {
     if Operation::start(&shard, IoRequest::Resize { file: file.clone(), change }).await.0.is_ok() {
         return Ok(());

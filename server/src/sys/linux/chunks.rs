@@ -113,8 +113,8 @@ struct Filled {
 
 impl AsRef<[u8]> for Filled {
     fn as_ref(&self) -> &[u8] {
-        // SAFETY: (1) `len` was loaded from the filling, so these bytes are written, and visible to this thread; (2) they
-        // change only after the filling has ended, which this reference prevents.
+        // SAFETY: (1) `len` was loaded from the filling, so these bytes are written, and visible to this thread; (2)
+        // they change only after the filling has ended, which this reference prevents.
         unsafe { slice::from_raw_parts(self.filling.start().as_ptr(), self.len) }
     }
 }

@@ -10,6 +10,7 @@ mod direct_reads;
 pub(super) mod files;
 mod mail;
 pub(super) mod network;
+mod partial_sends;
 pub(super) mod small_sends;
 mod time;
 mod turns;

@@ -93,7 +93,7 @@ impl<S: Sys> WriteBehind<S> {
         let rounds = &mut *self.rounds.borrow_mut();
         let is_shard_busy = rounds.add(bytes, now);
         log.add(rounds, bytes, end, now);
-        (is_forced || (is_shard_busy && log.is_busy(size, is_behind, now))) && bytes <= size.append_bytes_max()
+        (is_forced || (is_shard_busy && log.is_busy(is_behind, now))) && bytes <= size.append_bytes_max()
     }
 
     /// Makes the log in `folder` a member of the journal. Without one, it begins to open it and returns `None`.

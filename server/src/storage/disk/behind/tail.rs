@@ -19,6 +19,7 @@ use bytes::Bytes;
 use corelane_core::base::{FilePosition, Monotonic, Offset};
 use corelane_core::limits::{
     DIRECT_WRITE_BYTES_MAX, JOURNAL_CHECKPOINT_MS_MAX, ROUND_MS_MAX, TAIL_AGE_MS_MAX, TAIL_RESERVED_BYTES_MAX,
+    TAIL_RESERVED_PARTS,
 };
 use corelane_core::log::SegmentFileKind;
 use corelane_core::log::journal::{Checkpoint, Destination};
@@ -158,7 +159,8 @@ impl<S: Sys> SegmentTail<S> {
 
     /// Has the task reserve more space once half of it is used.
     fn want_space(&self, end: FilePosition, Growth { round_bytes, segment_bytes }: Growth) {
-        let ahead_bytes = round_bytes.clamp(2 * self.chunk_bytes(), TAIL_RESERVED_BYTES_MAX);
+        let ahead_bytes =
+            round_bytes.max(end.0 / TAIL_RESERVED_PARTS).clamp(2 * self.chunk_bytes(), TAIL_RESERVED_BYTES_MAX);
         let with = |bytes: u64| FilePosition((end.0 + bytes).min(segment_bytes)).max(end);
         if self.wanted_space.get() < with(ahead_bytes / 2) {
             self.wanted_space.set(with(ahead_bytes));

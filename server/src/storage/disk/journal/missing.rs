@@ -71,7 +71,8 @@ pub(super) async fn settle_tokens<S: Sys>(
         if !is_accepted {
             return Err(refusal(root, &journal, folder, lacking.count() + 1));
         }
-        // Order: segments end anywhere, and other files are ahead of them. Later starts must know that without the tokens.
+        // Order: segments end anywhere, and other files are ahead of them. Later starts must know that without the
+        // tokens.
         RunFile { boot_id: String::new(), ..RunFile::read(sys, root).await? }.write(sys, root).await?;
         previous = PreviousRun::OtherBoot;
     }
