@@ -1,5 +1,6 @@
 """What can operators, Kafka and the previous release do with a directory whose logs were written behind?"""
 
+import os
 import shutil
 import subprocess
 
@@ -126,6 +127,27 @@ def test_replay_refuses_a_running_broker_and_a_wrong_directory(broker, tmp_path)
         assert sorted(directory.glob(".*")) == before
     ledger.kill_ahead_of_segments(broker)
     ledger.assert_kept(broker.start())
+
+
+def test_replay_keeps_the_records_of_a_folder_that_was_moved_away(broker, killed, tmp_path):
+    folders = list(broker.directory.glob(f"{TOPIC}-*"))
+    for folder in folders:
+        shutil.move(folder, tmp_path / folder.name)
+    refused = replay(broker.directory)
+    assert refused.returncode == 1 and "move it back first" in refused.stderr, refused
+    for folder in folders:
+        shutil.move(tmp_path / folder.name, folder)
+    assert replay(broker.directory).returncode == 0
+    killed.assert_kept(broker.start())
+
+
+def test_replay_as_root_refuses_the_directory_of_another_user(broker, killed):
+    if os.geteuid() != 0:
+        pytest.skip("it needs root")
+    os.chown(broker.directory / "meta.properties", 65534, 65534)
+    refused = replay(broker.directory)
+    assert refused.returncode == 1 and "broker's user" in refused.stderr, refused
+    killed.assert_kept(broker.start())
 
 
 def remove_file(journal):

@@ -101,7 +101,7 @@ impl Failure {
 }
 
 /// Returns the first failure and prints the others.
-pub(crate) fn first_of(failures: Vec<Failure>) -> Result<(), Failure> {
+pub fn first_of(failures: Vec<Failure>) -> Result<(), Failure> {
     let mut failures = failures.into_iter();
     let Some(first) = failures.next() else { return Ok(()) };
     for failure in failures {

@@ -23,7 +23,7 @@ use crate::sys::{DirectoryEntry, OpenMode, Sys};
 use crate::task_sync::for_each_at_most;
 
 /// The file in a data directory with which an operator accepts the loss of its journals, for one start.
-pub(super) const ACCEPTANCE: &str = "accept-journal-loss";
+pub(crate) const ACCEPTANCE: &str = "accept-journal-loss";
 
 /// The journals that a start has replayed.
 #[derive(Default)]
@@ -68,9 +68,16 @@ pub(super) async fn settle_tokens<S: Sys>(
     let missing_tail = |token: &Token| TailJournalId::of_token(*token).and(missing_journal(token));
     let mut lacking = found.iter().filter_map(|(folder, tokens)| Some((folder, tokens.iter().find_map(missing_tail)?)));
     if let Some((folder, journal)) = lacking.next() {
+        let logs = lacking.count() + 1;
         if !is_accepted {
-            return Err(refusal(root, &journal, folder, lacking.count() + 1));
+            return Err(io::Error::other(format!(
+                "{journal} is missing or empty, so {folder} may lack acknowledged records (logs in that state: {logs}). \
+                 Restore that journal, or move the partition's folder back to the data directory that has it. To go on \
+                 without those records, create the empty file {}; other replicas may have them",
+                root.join(ACCEPTANCE).display()
+            )));
         }
+        tracing::warn!(first = %folder, logs, "the loss of a tail journal is accepted; logs may lack their last records");
         // Order: segments end anywhere, and other files are ahead of them. Later starts must know that without the
         // tokens.
         RunFile { boot_id: String::new(), ..RunFile::read(sys, root).await? }.write(sys, root).await?;

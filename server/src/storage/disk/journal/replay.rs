@@ -81,6 +81,24 @@ pub(crate) async fn replay_all<S: Sys>(
     sys.sync_directory(root.to_owned()).await.map(|()| previous)
 }
 
+/// Finds a partition whose folder is gone although a tail journal has records of it. That is usual right after a
+/// deletion, but a replay would drop the only copy if the folder was moved by hand.
+pub(crate) async fn find_gone_folder<S: Sys>(
+    sys: &S,
+    root: &Path,
+    names: &[DirectoryEntry],
+) -> io::Result<Option<String>> {
+    for id in names.iter().filter(|entry| entry.is_directory).filter_map(|entry| TailJournalId::of_name(&entry.name)) {
+        let file = sys.read_file(tail_files::journal_path(root, id)).await?.unwrap_or_default();
+        let mut folders = Vec::from_iter(journal::read(&file).entries.into_iter().map(|(to, _)| to.folder));
+        folders.dedup();
+        if let Some(gone) = folders.into_iter().find(|folder| names.iter().all(|entry| entry.name != *folder)) {
+            return Ok(Some(gone.to_owned()));
+        }
+    }
+    Ok(None)
+}
+
 /// Replays one journal, and returns its contents.
 async fn replay<S: Sys>(sys: &S, root: &Path, path: &Path, kind: Kind) -> io::Result<Bytes> {
     let file = sys.read_file(path.to_owned()).await?.unwrap_or_default();
@@ -132,7 +150,7 @@ async fn replay<S: Sys>(sys: &S, root: &Path, path: &Path, kind: Kind) -> io::Re
 fn without_tail_journal(root: &Path) -> String {
     format!(
         "To go on without its records, move the journal's folder out of the data directory and create the empty file \
-         {}; a broker fetches them from the other replicas",
+         {}; other replicas may have them",
         root.join(ACCEPTANCE).display()
     )
 }

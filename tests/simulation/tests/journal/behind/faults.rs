@@ -40,6 +40,16 @@ fn a_failed_write_of_the_journal_refuses_no_record() {
 }
 
 #[test]
+fn a_failed_write_of_the_journal_and_of_the_segment_refuses_the_record() {
+    survives(&[], async |node: &Node| {
+        node.create_buffered(ORDERS, &[]).await;
+        node.machine.set_file_fault(journal_path(), Some(FileFault::FailWrites));
+        node.set_segment_fault(ORDERS, Some(FileFault::FailWrites));
+        assert_eq!(node.try_produce(ORDERS, SMALL_BYTES).await, ErrorCode::KAFKA_STORAGE_ERROR);
+    });
+}
+
+#[test]
 fn a_log_is_opened_again_after_a_failed_write_of_its_index() {
     survives_crashes(&[], async |node: &Node| {
         node.create_buffered(ORDERS, &[("index.interval.bytes", "1")]).await;
