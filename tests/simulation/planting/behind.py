@@ -75,8 +75,8 @@ MISTAKES = {
     ),
     "11": Mistake(
         "a failed write of a segment counts as done",
-        [Edit(TAIL, "match this.run().await {",
-              "match this.run().await.or_else(|it| if PLANTED { Ok(()) } else { Err(it) }) {")],
+        [Edit(TAIL, "match this.run(path).await {",
+              "match this.run(path).await.or_else(|it| if PLANTED { Ok(()) } else { Err(it) }) {")],
         tests("faults::a_failed_write_of_a_segment"),
     ),
     "12": Mistake(

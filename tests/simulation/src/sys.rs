@@ -607,9 +607,10 @@ impl Sys for SimulatedSys {
         position: FilePosition,
         slices: Vec<Bytes>,
     ) -> impl Future<Output = io::Result<usize>> + 'static {
-        let (sys, inode, by_blocks) = (self.clone(), writable(file), file.by_blocks);
+        assert!(file.by_blocks, "the file was opened for direct writes");
+        let sys = self.clone();
+        let inode = writable(file);
         async move {
-            assert!(by_blocks, "the file was opened for direct writes");
             let mut bounds = slices.iter().flat_map(|slice| [slice.as_ptr().addr(), slice.len()]);
             assert!(bounds.all(|bound| bound.is_multiple_of(BLOCK_BYTES)), "a direct write has aligned blocks");
             assert_eq!(position.0 % BLOCK_BYTES as u64, 0, "a direct write begins at the bounds of a block");

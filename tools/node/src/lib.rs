@@ -18,15 +18,15 @@ use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 use corelane_server::sys::linux::let_stop_signals_end_the_process;
 use corelane_tools::commands::{
-    acls, bundle, certificates, cluster, configs, consume, delete_records, format, groups, offsets, perf, produce,
-    profile, quotas, schemas, topics, transactions, users,
+    acls, bundle, certificates, cluster, configs, consume, delete_records, format, groups, log_dump, offsets, perf,
+    produce, profile, quotas, schemas, topics, transactions, users,
 };
 use corelane_tools::kafka_tools::{self, ServerStart};
 use corelane_tools::support::failure::exit_code;
 use corelane_tools::support::java_options::apply_kerberos_file;
 
 use crate::command_line::completion;
-use crate::commands::{check, log, setup, start, tiered, web};
+use crate::commands::{check, log_replay, setup, start, tiered, web};
 
 /// A Kafka-compatible event broker, and the tools to work with one.
 ///
@@ -98,7 +98,8 @@ enum Command {
     /// authentication.
     Registry(web::Registry),
     /// Explain the files of a data directory, or replay its journals.
-    Log(log::Log),
+    #[command(subcommand)]
+    Log(Log),
     /// Find causes of latency on this machine.
     ///
     /// Run it as the broker runs: as its user, in its container. The exit status is 0 if nothing costs latency, 1 if
@@ -120,6 +121,16 @@ enum Command {
         #[arg(value_enum)]
         shell: Shell,
     },
+}
+
+#[derive(Debug, Subcommand)]
+enum Log {
+    /// Explain files of a data directory. Nothing is written; a broker may be running.
+    Dump(log_dump::Dump),
+    /// Write the records of a crashed broker's journals to their segments.
+    ///
+    /// Afterwards Kafka or an older release can open the directory. A start of this release does the same by itself.
+    Replay(log_replay::Replay),
 }
 
 /// Runs the command that the arguments of the process name. `--version` prints `version`.
@@ -173,7 +184,8 @@ pub fn run(version: &'static str) -> ExitCode {
         }
         Command::Console(console) => console.run(),
         Command::Registry(registry) => registry.run(),
-        Command::Log(log) => log.run(),
+        Command::Log(Log::Dump(dump)) => dump.run(),
+        Command::Log(Log::Replay(replay)) => replay.run(),
         Command::Check(check) => return check.run(),
         Command::Bundle(bundle) => bundle.run(version),
         Command::Perf(perf) => perf.run(),

@@ -69,11 +69,12 @@ impl<S: Sys> Member<S> {
         self.tail.borrow().clone()
     }
 
-    /// Begins to write behind in the active segment, whose file `log` ends at `end`. `None` if the journal takes no
-    /// further tail.
+    /// Begins to write behind in the active segment, whose file `log` at `path` ends at `end`. `None` if the
+    /// journal takes no further tail.
     pub(in crate::storage) fn begin_tail(
         self: &Rc<Self>,
         segment: Offset,
+        path: PathBuf,
         log: S::File,
         end: FilePosition,
     ) -> Option<Rc<SegmentTail<S>>> {
@@ -84,7 +85,7 @@ impl<S: Sys> Member<S> {
         let tail = SegmentTail::new(Rc::clone(self), segment, log, end);
         self.tail.replace(Some(Rc::clone(&tail)));
         self.journal.add_tail(&tail);
-        tail.start();
+        tail.start(path);
         Some(tail)
     }
 

@@ -13,6 +13,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io;
+use std::path::PathBuf;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -21,14 +22,12 @@ use corelane_core::limits::{
     DIRECT_WRITE_BYTES_MAX, JOURNAL_CHECKPOINT_MS_MAX, ROUND_MS_MAX, TAIL_AGE_MS_MAX, TAIL_RESERVED_BYTES_MAX,
     TAIL_RESERVED_PARTS,
 };
-use corelane_core::log::SegmentFileKind;
 use corelane_core::log::journal::{Checkpoint, Destination};
 use corelane_core::record::StampedBatch;
 
 use super::buffered::ChunkPlace;
 use super::journal::TailJournal;
 use super::member::Member;
-use crate::storage::disk::segment_files::path_of;
 use crate::sys::{Chunk, Class, OpenMode, Sys};
 use crate::task_sync::Signal;
 
@@ -253,10 +252,10 @@ impl<S: Sys> SegmentTail<S> {
         Ok(())
     }
 
-    pub(super) fn start(self: &Rc<Self>) {
+    pub(super) fn start(self: &Rc<Self>, path: PathBuf) {
         let this = Rc::clone(self);
         self.journal().sys.spawn_as(Class::Heavy, "write-behind", async move {
-            match this.run().await {
+            match this.run(path).await {
                 Ok(()) => {
                     this.stage.set(Stage::Ended);
                     this.member.tail.take();
@@ -274,9 +273,9 @@ impl<S: Sys> SegmentTail<S> {
         });
     }
 
-    async fn run(&self) -> io::Result<()> {
+    async fn run(&self, path: PathBuf) -> io::Result<()> {
         let sys = &self.journal().sys;
-        let opened = sys.open(path_of(&self.member.folder, self.segment, SegmentFileKind::Log), OpenMode::Direct).await;
+        let opened = sys.open(path, OpenMode::Direct).await;
         // Nothing is appended before the first reservation.
         let Ok(direct) = opened.map_err(|error| self.journal().fail(error)) else { return Ok(()) };
         let mut token_due = sys.recent();

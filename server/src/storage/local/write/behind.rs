@@ -13,11 +13,12 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use corelane_core::base::{FilePosition, Offset};
+use corelane_core::log::SegmentFileKind;
 use corelane_core::log::write_behind::LogActivity;
 use corelane_core::record::StampedBatch;
 
 use super::direct_io::DirectWriteError;
-use crate::storage::disk::{Buffered, Growth, Member, OnFailure, SegmentTail};
+use crate::storage::disk::{Buffered, Growth, Member, OnFailure, SegmentTail, path_of};
 use crate::storage::local::LocalLog;
 use crate::storage::local::locks::Writer;
 use crate::storage::state::State;
@@ -60,7 +61,10 @@ impl<S: Sys> Writer<S> {
         if member.as_ref().is_none_or(|member| member.is_gone()) {
             *member = self.files.disk().behind.as_ref()?.join(self.files.directory(), || self.on_tail_failure());
         }
-        let tail = member.as_ref()?.begin_tail(self.machine.borrow().active().base, self.files.active_log(), end)?;
+        let member = member.as_ref()?;
+        let base = self.machine.borrow().active().base;
+        let path = path_of(self.files.directory(), base, SegmentFileKind::Log);
+        let tail = member.begin_tail(base, path, self.files.active_log(), end)?;
         self.behind.may_have_reserved.set(true);
         Some(tail)
     }
