@@ -37,6 +37,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "reads the kernel's boot id, keys and certificates before there are shards",
     ),
     ("server/src/node/process.rs", "corelane_gssapi::check_", "reads keytabs before there are shards"),
+    ("server/src/node/offline_replay.rs", "tokio::", "starts a shard"),
     ("server/src/sys/mod.rs", "corelane_gssapi::TicketCheck", "the argument of an operation"),
     ("server/src/sys/mod.rs", "glommio::Registration>", "a field that only that runtime fills"),
     ("server/src/sys/runtime.rs", "glommio::", "forwards to the chosen runtime"),

@@ -177,9 +177,11 @@ def test_a_start_after_a_kill_reads_little_of_the_log(brokers, broker_kind, clie
         int(path.stem) > 250 and path.stat().st_size > 0 for path in broker.directory.glob("large-0/*.snapshot")
     ))
     broker.kill()
+    # On a fast machine the log is written behind, and the start reads that journal once.
+    journal_bytes = sum(path.stat().st_size for path in broker.directory.glob("corelane_tail_*/journal"))
     broker.start()
     read = Path(f"/proc/{broker.process.pid}/io").read_text().splitlines()[0]
-    assert 0 < int(read.removeprefix("rchar: ")) < 100 << 20, read
+    assert 0 < int(read.removeprefix("rchar: ")) - journal_bytes < 100 << 20, read
     expected = by_partition(large, acknowledged)[0]
     assert_same(expected[-10:], clients["confluent-kafka"].consume(broker.address, "large", 0, start=390))
 

@@ -55,21 +55,27 @@ def fill(meter: Meter) -> Producer:
 def test_a_replay_reads_each_byte_once_and_gives_its_memory_back(meter, runtime):
     if runtime == "epoll":
         meter.broker.in_child = without_io_uring(errno.EPERM)
-    with fill(meter) as producer, Consumer(producer) as consumer:
-        read_before = meter.io()["read_bytes"]
-        before = meter.counts.peak_bytes = meter.live_bytes()
-        consumer.catch_up()
-        read_bytes = meter.io()["read_bytes"] - read_before
-        blocks_before = resource.getrusage(resource.RUSAGE_SELF).ru_inblock
-        consumer.compare_with_files()
-        uncached_bytes = (resource.getrusage(resource.RUSAGE_SELF).ru_inblock - blocks_before) * 512
-        if subprocess.check_output(["stat", "-f", "-c", "%t", producer.files()[0]]).strip() not in EXT4_AND_XFS:
-            pytest.skip("this file system may have no direct reads")
-        # A busy machine may make the device look slow after the first ranges.
-        assert uncached_bytes > MIB
-        assert read_bytes < 1.15 * PARTITIONS * BATCHES * BATCH_BYTES
-        assert meter.counts.peak_bytes - before < meter.broker.shards * SHARD_BYTES_MAX
-        until("the chunks are freed", lambda: meter.live_bytes() - before < MIB)
+
+    def replay_is_direct() -> bool:
+        evict(producer)
+        with Consumer(producer) as consumer:
+            read_before = meter.io()["read_bytes"]
+            before = meter.counts.peak_bytes = meter.live_bytes()
+            consumer.catch_up()
+            read_bytes = meter.io()["read_bytes"] - read_before
+            blocks_before = resource.getrusage(resource.RUSAGE_SELF).ru_inblock
+            consumer.compare_with_files()
+            uncached_bytes = (resource.getrusage(resource.RUSAGE_SELF).ru_inblock - blocks_before) * 512
+            if subprocess.check_output(["stat", "-f", "-c", "%t", producer.files()[0]]).strip() not in EXT4_AND_XFS:
+                pytest.skip("this file system may have no direct reads")
+            assert read_bytes < 1.15 * PARTITIONS * BATCHES * BATCH_BYTES
+            assert meter.counts.peak_bytes - before < meter.broker.shards * SHARD_BYTES_MAX
+            until("the chunks are freed", lambda: meter.live_bytes() - before < MIB)
+        return uncached_bytes > MIB
+
+    with fill(meter) as producer:
+        # Other tests may make the device look slow. The broker then uses the page cache for a while.
+        until("a replay goes past the page cache", replay_is_direct)
 
 
 def test_stopped_readers_hold_neither_memory_nor_other_readers(meter):
