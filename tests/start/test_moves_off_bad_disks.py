@@ -45,6 +45,9 @@ def mount_over(broker, folder, mode):
 
 
 def test_a_move_off_a_read_only_disk_changes_nothing(isolated, disks, tmp_path):
+    # A sync that is still due would fail, and fence the log.
+    isolated.stop()
+    assert has_records(isolated.start())
     mount_over(isolated, disks[0], "ro")
     await_logged(isolated, "this data directory has failed")
     for source in [(), ("--from-dir", disks[0])]:
