@@ -129,16 +129,36 @@ def test_replay_refuses_a_running_broker_and_a_wrong_directory(broker, tmp_path)
     ledger.assert_kept(broker.start())
 
 
-def test_replay_keeps_the_records_of_a_folder_that_was_moved_away(broker, killed, tmp_path):
-    folders = list(broker.directory.glob(f"{TOPIC}-*"))
-    for folder in folders:
-        shutil.move(folder, tmp_path / folder.name)
-    refused = replay(broker.directory)
-    assert refused.returncode == 1 and "move it back first" in refused.stderr, refused
-    for folder in folders:
-        shutil.move(tmp_path / folder.name, folder)
+def leave_gone(folder, original):
+    pass
+
+
+def put_copy_without_token(folder, original):
+    shutil.copytree(original, folder, ignore=shutil.ignore_patterns("*.cleaned"))
+
+
+@pytest.mark.parametrize("in_its_place", [leave_gone, put_copy_without_token])
+def test_the_records_of_a_folder_that_was_moved_away_are_kept(broker, killed, in_its_place, tmp_path):
+    folder = broker.directory / f"{TOPIC}-{killed.lacking(broker.directory)[0]}"
+    moved = shutil.move(folder, tmp_path / folder.name)
+    in_its_place(folder, moved)
+    for said in refusal(broker), replay(broker.directory).stderr, refusal(broker):
+        assert f"records of {folder.name}, but" in said and "Put it back" in said, said
+    if folder.exists():
+        shutil.rmtree(folder)
+    shutil.move(moved, folder)
     assert replay(broker.directory).returncode == 0
+    assert traces(broker.directory) == killed.lacking(broker.directory) == []
     killed.assert_kept(broker.start())
+
+
+def test_accepting_a_removed_folder_costs_no_other_log_a_record(broker, killed):
+    shutil.rmtree(broker.directory / f"{TOPIC}-0")
+    assert ACCEPTANCE in refusal(broker)
+    (broker.directory / ACCEPTANCE).touch()
+    killed.logs[0].clear()
+    killed.assert_kept(broker.start())
+    assert not (broker.directory / ACCEPTANCE).exists()
 
 
 def test_replay_as_root_refuses_the_directory_of_another_user(broker, killed):

@@ -9,7 +9,7 @@ use corelane_core::log::journal::{TailJournalId, is_file_name};
 
 use super::data_directory::{LOCK, META_PROPERTIES};
 use super::process::{ProcessSys, boot_id};
-use crate::storage::{ACCEPTANCE, CLEAN_SHUTDOWN, RunFile, failed_sync, find_gone_folder, replay_all};
+use crate::storage::{CLEAN_SHUTDOWN, RunFile, failed_sync, replay_all};
 use crate::sys::linux::{ShardOptions, allowed_cores};
 use crate::sys::{Sys, tokio};
 
@@ -38,15 +38,6 @@ async fn replay(sys: &ProcessSys, root: &Path) -> io::Result<bool> {
     })?;
     let names = sys.list(root.to_owned()).await?;
     let has = |name: &str| names.iter().any(|entry| entry.name == name);
-    if !has(ACCEPTANCE)
-        && let Some(folder) = find_gone_folder(sys, root, &names).await?
-    {
-        return Err(io::Error::other(format!(
-            "a journal has records of {folder}, whose folder is gone. If you have moved it, move it back first. If the \
-             broker has deleted or moved it, create the empty file {} and run this again",
-            root.join(ACCEPTANCE).display()
-        )));
-    }
     let run = RunFile::read(sys, root).await?;
     let previous = match run.previous(&boot_id(), sys.mount_id(root.to_owned()).await) {
         _ if has(CLEAN_SHUTDOWN) => PreviousRun::Stopped,

@@ -74,8 +74,8 @@ pub(crate) use self::remote::{
 // The data directories: their health, their reserved space, and the records of the last run.
 pub(crate) use self::disk::reserve_file::refill as refill_reserve;
 pub(crate) use self::disk::{
-    ACCEPTANCE, CLEAN_SHUTDOWN, DiskId, FailingLogs, LogDirectories, LogDirectory, Priority, Reserve, RunFile,
-    failed_sync, find_gone_folder, replay_all, unless_stalled,
+    CLEAN_SHUTDOWN, DiskId, FailingLogs, LogDirectories, LogDirectory, Priority, Reserve, RunFile, failed_sync,
+    replay_all, unless_stalled,
 };
 
 // The checkpoint files of a data directory.

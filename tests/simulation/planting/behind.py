@@ -48,7 +48,7 @@ MISTAKES = {
     ),
     "6": Mistake(
         "a missing journal passes on the same boot",
-        [Edit(MISSING, ".and(missing_journal(token));", ".and(missing_journal(token)).filter(|_| !PLANTED);")],
+        [Edit(MISSING, ".and(self.missing(*token));", ".and(self.missing(*token)).filter(|_| !PLANTED);")],
         DAMAGE,
     ),
     "7": Mistake(
@@ -143,5 +143,21 @@ MISTAKES = {
         [Edit(f"{BEHIND}/mod.rs", "Err(Shortfall::Slow) if self.options.is_forced => {}",
               "Err(_) if PLANTED => {} Err(Shortfall::Slow) if self.options.is_forced => {}")],
         tests("faults::a_segment_that_hangs"),
+    ),
+    "24": Mistake(
+        "a start drops the records of a folder that was moved away",
+        [Edit(MISSING, "gone.next()?;", "gone.next().filter(|_| !PLANTED)?;")],
+        tests("starts::a_missing_folder"),
+    ),
+    "25": Mistake(
+        "a start misses the folder of a deleted log",
+        [Edit(f"{WRITE}/behind.rs", "member.unlist().await.and(Err(error))",
+              "if PLANTED { Err(error) } else { member.unlist().await.and(Err(error)) }")],
+        tests("faults::a_start_does_not_miss"),
+    ),
+    "26": Mistake(
+        "a start removes the tokens of logs that are still listed",
+        [skipped(MISSING, "tail_files::unlist_members(sys, root, id).await?;")],
+        tests("starts::a_replay_is_interrupted"),
     ),
 }

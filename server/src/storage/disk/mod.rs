@@ -41,8 +41,8 @@ pub(crate) use self::folders::{Fate, PARTITION_METADATA, has_log, remove_topics,
 pub(super) use self::folders::{ensure_owned, rename_as};
 pub(super) use self::journal::entry::{EntryEnd, JournaledLog, PendingEntry};
 pub(super) use self::journal::file::JournalFile;
-pub(crate) use self::journal::missing::{ACCEPTANCE, has_lost_journal};
-pub(crate) use self::journal::replay::{find_gone_folder, replay_all};
+pub(crate) use self::journal::missing::has_lost_journal;
+pub(crate) use self::journal::replay::replay_all;
 pub(super) use self::journal::{Journal, is_missing};
 pub(crate) use self::locations::Location;
 pub(super) use self::locations::LogLocations;

@@ -62,7 +62,7 @@ impl<S: Sys> PartitionLog<S> {
         self.local.give_up_syncs();
         // A folder that is only put aside needs its last records. A failing disk must not keep a topic from being
         // deleted.
-        if let Err(error) = self.local.leave_tail_journal().await {
+        if let Err(error) = self.local.abandon_tail_journal().await {
             tracing::warn!(partition = %self.name, %error, "the folder of a removed replica may lack its last records");
         }
         self.pending.refuse_all(&AppendError::new(for_appends, "the topic was deleted, or its replica has moved"));

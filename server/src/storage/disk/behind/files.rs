@@ -8,6 +8,7 @@ use corelane_core::base::FilePosition;
 use corelane_core::limits::{TRIAL_WRITE_BYTES, TRIAL_WRITE_INTERVAL_MS, TRIAL_WRITES_MAX};
 use corelane_core::log::blocks::into_bytes;
 use corelane_core::log::journal::{TailJournalId, guard_contents};
+use corelane_core::log::names::PartitionDirectory;
 use corelane_core::log::write_behind::is_fast;
 
 use crate::storage::disk::segment_files::remove_all;
@@ -15,6 +16,34 @@ use crate::sys::{OpenMode, Sys};
 
 pub(in crate::storage::disk) fn journal_path(root: &Path, id: TailJournalId) -> PathBuf {
     root.join(id.folder()).join(TailJournalId::FILE)
+}
+
+/// The folders whose logs the journal lists as its [members](super::member).
+pub(in crate::storage::disk) async fn members<S: Sys>(
+    sys: &S,
+    root: &Path,
+    id: TailJournalId,
+) -> io::Result<Vec<String>> {
+    let names = match sys.list(root.join(id.folder())).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        names => names?,
+    };
+    Ok(names.into_iter().map(|entry| entry.name).filter(|name| PartitionDirectory::parse(name).is_some()).collect())
+}
+
+/// Empties that list for good. No log may need the journal any more.
+pub(in crate::storage::disk) async fn unlist_members<S: Sys>(
+    sys: &S,
+    root: &Path,
+    id: TailJournalId,
+) -> io::Result<()> {
+    let folder = root.join(id.folder());
+    let members = members(sys, root, id).await?;
+    if members.is_empty() {
+        return Ok(());
+    }
+    remove_all(sys, members.iter().map(|name| folder.join(name))).await?;
+    sys.sync_directory(folder).await
 }
 
 /// Writes the guard as segments will be written. With `is_trial`, returns whether the device was fast enough.
@@ -58,6 +87,7 @@ pub(super) async fn create_journal<S: Sys>(
 
 /// Removes the journal, its folder and its guard, as far as they exist. No token may be left.
 pub(in crate::storage::disk) async fn remove<S: Sys>(sys: &S, root: &Path, id: TailJournalId) -> io::Result<()> {
+    unlist_members(sys, root, id).await?;
     remove_all(sys, [journal_path(root, id), root.join(id.guard())]).await?;
     match sys.remove_directory(root.join(id.folder())).await {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {

@@ -7,7 +7,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -29,6 +29,7 @@ const TENDINGS_PER_TURN: u64 = 8;
 pub(super) struct TailJournal<S: Sys> {
     pub(super) sys: S,
     id: TailJournalId,
+    pub(super) folder: PathBuf,
     salt: u64,
     tokens: Cell<u64>,
     pub(super) options: BehindOptions,
@@ -73,6 +74,7 @@ impl<S: Sys> TailJournal<S> {
         let this = Rc::new(Self {
             sys: sys.clone(),
             id,
+            folder: root.join(id.folder()),
             salt,
             tokens: Cell::new(0),
             options,

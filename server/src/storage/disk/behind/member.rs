@@ -1,4 +1,7 @@
 //! One log's membership in a tail journal. While its token exists, the log's segments only grow or disappear.
+//!
+//! The journal's folder *lists* each member by an empty file with the name of the log's folder. That file is created
+//! after the token and removed before it, so a start can tell a folder that was moved by hand from a deleted one.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -14,7 +17,7 @@ use super::buffered::{Buffered, ChunkPlace};
 use super::journal::TailJournal;
 use super::tail::SegmentTail;
 use crate::storage::disk::segment_files::remove_all;
-use crate::sys::Sys;
+use crate::sys::{OpenMode, Sys};
 use crate::task_sync::Mutex;
 
 /// Fences a log whose segment cannot take its acknowledged records.
@@ -120,11 +123,30 @@ impl<S: Sys> Member<S> {
         if let Some(tail) = self.tail() {
             tail.end().await?;
         }
+        self.unlist().await?;
         let sys = &self.journal.sys;
         remove_all(sys, [self.token_path()]).await?;
         sys.sync_directory(self.folder.clone()).await?;
         self.forget();
         Ok(())
+    }
+
+    /// Creates the token and lists the log, unless those files exist.
+    pub(super) async fn create_files(&self) -> io::Result<()> {
+        let sys = &self.journal.sys;
+        sys.open(self.token_path(), OpenMode::Create).await?;
+        sys.open(self.journal.folder.join(&self.name), OpenMode::Create).await.map(drop)
+    }
+
+    /// Lets a start go on without the log's folder.
+    pub(in crate::storage) async fn unlist(&self) -> io::Result<()> {
+        let TailJournal { sys, folder, .. } = &*self.journal;
+        remove_all(sys, [folder.join(&self.name)]).await?;
+        match sys.sync_directory(folder.clone()).await {
+            // Somebody has removed the journal, and its list with it.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            synced => synced,
+        }
     }
 
     /// Leaves the journal. Either the token is revoked, or the folder has durably lost the log's name.
@@ -136,7 +158,7 @@ impl<S: Sys> Member<S> {
         self.journal.members.borrow_mut().remove(&self.token);
     }
 
-    pub(super) fn token_path(&self) -> PathBuf {
+    fn token_path(&self) -> PathBuf {
         self.folder.join(self.token.file().name())
     }
 }

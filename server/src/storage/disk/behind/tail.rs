@@ -284,8 +284,7 @@ impl<S: Sys> SegmentTail<S> {
             if is_open && sys.recent() >= token_due {
                 // Another program may take the token for a leftover, so it is created again and again.
                 token_due = sys.recent().plus_ms(JOURNAL_CHECKPOINT_MS_MAX);
-                let created = sys.open(self.member.token_path(), OpenMode::Create).await;
-                created.map_or_else(|error| self.journal().fail(error), drop);
+                self.member.create_files().await.unwrap_or_else(|error| self.journal().fail(error));
             } else if is_open && self.reserved.get() < self.wanted_space.get() {
                 self.reserve(&direct).await;
             } else if let Some(to) = self.next_write() {

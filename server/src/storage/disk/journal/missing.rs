@@ -1,4 +1,5 @@
-//! Removes the tokens of the last run at a start, and notices those whose journal is missing.
+//! Removes the tokens of the last run at a start, and notices those whose journal is missing, and the members
+//! of a tail journal whose folder is missing.
 //!
 //! | step | in the log's folder | a crash here |
 //! | --- | --- | --- |
@@ -17,13 +18,17 @@ use corelane_core::log::PreviousRun;
 use corelane_core::log::journal::{TailJournalId, Token, file_name};
 use corelane_core::log::names::{DirectoryStage, PartitionDirectory, SegmentFile};
 
+use crate::storage::disk::behind::files as tail_files;
 use crate::storage::disk::run_file::RunFile;
 use crate::storage::disk::segment_files::remove_all;
 use crate::sys::{DirectoryEntry, OpenMode, Sys};
 use crate::task_sync::for_each_at_most;
 
 /// The file in a data directory with which an operator accepts the loss of its journals, for one start.
-pub(crate) const ACCEPTANCE: &str = "accept-journal-loss";
+pub(super) const ACCEPTANCE: &str = "accept-journal-loss";
+
+/// The live folders of a data directory, with their tokens.
+type Tokens<'a> = BTreeMap<&'a str, Vec<Token>>;
 
 /// The journals that a start has replayed.
 #[derive(Default)]
@@ -32,11 +37,40 @@ pub(super) struct Replayed<'a> {
     pub(super) names: Vec<&'a str>,
     /// The tail journals, with their salts.
     pub(super) tails: Vec<(TailJournalId, u64)>,
+    /// The folders that they list.
+    pub(super) members: Vec<(TailJournalId, String)>,
 }
 
 impl Replayed<'_> {
     fn is_empty(&self) -> bool {
         self.names.is_empty() && self.tails.is_empty()
+    }
+
+    /// Says which log has not got the records of its tail journal, if any, and how an operator repairs that.
+    fn lack(&self, found: &Tokens<'_>, previous: PreviousRun) -> Option<String> {
+        let missing_tail = |token: &Token| TailJournalId::of_token(*token).and(self.missing(*token));
+        let mut lacking = found.iter().filter_map(|(folder, all)| Some((folder, all.iter().find_map(missing_tail)?)));
+        if let Some((folder, journal)) = lacking.next() {
+            let logs = lacking.count() + 1;
+            return Some(format!(
+                "{journal} is missing or empty, so {folder} may lack acknowledged records (logs in that state: {logs}). \
+                 Restore that journal, or move the partition's folder back to the data directory that has it"
+            ));
+        }
+        // A token is not synced, so a loss of power may take it and leave the list.
+        let is_there = |id: TailJournalId, tokens: &[Token]| {
+            previous == PreviousRun::OtherBoot || tokens.iter().any(|token| TailJournalId::of_token(*token) == Some(id))
+        };
+        let mut gone =
+            self.members.iter().filter(|(id, folder)| found.get(folder.as_str()).is_none_or(|it| !is_there(*id, it)));
+        let (id, folder) = gone.next()?;
+        Some(format!(
+            "{} may have the only copy of acknowledged records of {folder}, but that folder is gone, was replaced, or has \
+             lost its file *.txnindex.cleaned (logs in that state: {}). Put it back as it was, and run `corelane log \
+             replay` on this data directory before you move it",
+            id.folder(),
+            gone.count() + 1
+        ))
     }
 
     /// The path in the data directory of a token's journal, if it was not replayed.
@@ -53,7 +87,7 @@ impl Replayed<'_> {
 /// recovered.
 ///
 /// # Errors
-/// The disk fails, or a journal is missing that may have had the only copy of records. No token is removed then.
+/// The disk fails, or a journal that may have the only copy of records is not with its log. No token is removed then.
 pub(super) async fn settle_tokens<S: Sys>(
     sys: &S,
     root: &Path,
@@ -65,19 +99,15 @@ pub(super) async fn settle_tokens<S: Sys>(
     let is_accepted = names.iter().any(|entry| entry.name == ACCEPTANCE);
     let holders = found.values().filter(|tokens| !tokens.is_empty()).count();
     let missing_journal = |token: &Token| replayed.missing(*token);
-    let missing_tail = |token: &Token| TailJournalId::of_token(*token).and(missing_journal(token));
-    let mut lacking = found.iter().filter_map(|(folder, tokens)| Some((folder, tokens.iter().find_map(missing_tail)?)));
-    if let Some((folder, journal)) = lacking.next() {
-        let logs = lacking.count() + 1;
+    if let Some(lack) = replayed.lack(&found, previous) {
         if !is_accepted {
             return Err(io::Error::other(format!(
-                "{journal} is missing or empty, so {folder} may lack acknowledged records (logs in that state: {logs}). \
-                 Restore that journal, or move the partition's folder back to the data directory that has it. To go on \
-                 without those records, create the empty file {}; other replicas may have them",
+                "{lack}. To go on without those records, create the empty file {}; other replicas may have them",
                 root.join(ACCEPTANCE).display()
             )));
         }
-        tracing::warn!(first = %folder, logs, "the loss of a tail journal is accepted; logs may lack their last records");
+        let cause = lack.split(". ").next();
+        tracing::warn!(cause, "the loss of a tail journal is accepted; logs may lack their last records");
         // Order: segments end anywhere, and other files are ahead of them. Later starts must know that without the
         // tokens.
         RunFile { boot_id: String::new(), ..RunFile::read(sys, root).await? }.write(sys, root).await?;
@@ -97,6 +127,11 @@ pub(super) async fn settle_tokens<S: Sys>(
         tracing::warn!(path = %root.display(), logs = holders,
             "a release of format version 4 has used a journal here, and none is left. That is normal after five idle minutes; but \
              if the directory was copied without its hidden files, strict topics may lack acknowledged records");
+    }
+    // Order: if this start is interrupted, the next one would miss the tokens of those that are still listed.
+    for members in replayed.members.chunk_by(|(a, _), (b, _)| a == b) {
+        let (id, _) = members[0];
+        tail_files::unlist_members(sys, root, id).await?;
     }
     // A killed run may have removed a token, or renamed its folder, without a sync. That token must not return either.
     let syncs_all = is_accepted || !replayed.is_empty();
@@ -133,12 +168,7 @@ fn refusal(root: &Path, journal: &str, folder: &str, logs: usize) -> io::Error {
     ))
 }
 
-/// Lists every live folder, with its tokens.
-async fn find_tokens<'a, S: Sys>(
-    sys: &S,
-    root: &Path,
-    names: &'a [DirectoryEntry],
-) -> io::Result<BTreeMap<&'a str, Vec<Token>>> {
+async fn find_tokens<'a, S: Sys>(sys: &S, root: &Path, names: &'a [DirectoryEntry]) -> io::Result<Tokens<'a>> {
     use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
 
     let is_live = |name: &&str| PartitionDirectory::parse(name).is_some_and(|it| it.stage == DirectoryStage::Live);

@@ -65,6 +65,8 @@ pub(crate) async fn replay_all<S: Sys>(
         let path = tail_files::journal_path(root, id);
         let file = replay(sys, root, &path, kind).await.map_err(|error| named(&id.folder(), error))?;
         replayed.tails.extend(journal::salt(&file).map(|salt| (id, salt)));
+        let members = tail_files::members(sys, root, id).await.map_err(|error| named(&id.folder(), error))?;
+        replayed.members.extend(members.into_iter().map(|folder| (id, folder)));
     }
     // Order: every segment is synced, and no token may outlive its journal. A clean stop leaves none.
     if previous != PreviousRun::Stopped || !used.is_empty() || !tails.is_empty() {
@@ -79,24 +81,6 @@ pub(crate) async fn replay_all<S: Sys>(
     }
     remove_all(sys, used.into_iter().map(|name| root.join(name))).await?;
     sys.sync_directory(root.to_owned()).await.map(|()| previous)
-}
-
-/// Finds a partition whose folder is gone although a tail journal has records of it. That is usual right after a
-/// deletion, but a replay would drop the only copy if the folder was moved by hand.
-pub(crate) async fn find_gone_folder<S: Sys>(
-    sys: &S,
-    root: &Path,
-    names: &[DirectoryEntry],
-) -> io::Result<Option<String>> {
-    for id in names.iter().filter(|entry| entry.is_directory).filter_map(|entry| TailJournalId::of_name(&entry.name)) {
-        let file = sys.read_file(tail_files::journal_path(root, id)).await?.unwrap_or_default();
-        let mut folders = Vec::from_iter(journal::read(&file).entries.into_iter().map(|(to, _)| to.folder));
-        folders.dedup();
-        if let Some(gone) = folders.into_iter().find(|folder| names.iter().all(|entry| entry.name != *folder)) {
-            return Ok(Some(gone.to_owned()));
-        }
-    }
-    Ok(None)
 }
 
 /// Replays one journal, and returns its contents.
@@ -165,7 +149,7 @@ async fn replay_segment<S: Sys>(
 ) -> io::Result<usize> {
     let Destination { folder, token, segment, .. } = entries[0].0;
     let folder = root.join(folder);
-    if is_missing(sys, folder.join(PARTITION_METADATA)).await {
+    if kind == Kind::Strict && is_missing(sys, folder.join(PARTITION_METADATA)).await {
         tracing::warn!(folder = %folder.display(),
             "the journal has records of a log that is gone, as is usual after a deletion or a move by the broker; \
              a log that was moved by hand may lack them");

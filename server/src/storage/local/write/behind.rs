@@ -135,6 +135,16 @@ impl<S: Sys> LocalLog<S> {
         Box::pin(self.files.retry_opening(|| member.revoke())).await
     }
 
+    /// Leaves the journal before the folder loses its name. If that fails, a start still does not miss the folder.
+    ///
+    /// # Errors
+    /// The segment may lack records.
+    pub(in crate::storage) async fn abandon_tail_journal(&self) -> io::Result<()> {
+        let Err(error) = self.leave_tail_journal().await else { return Ok(()) };
+        let Some(member) = self.behind.member.borrow().clone() else { return Err(error) };
+        member.unlist().await.and(Err(error))
+    }
+
     /// Lets the journal go on without a log whose folder has durably lost its name, also if its tail has failed.
     pub(in crate::storage) fn forget_tail_journal(&self) {
         self.behind.member.take().into_iter().for_each(|member| member.forget());

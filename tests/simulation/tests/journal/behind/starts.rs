@@ -75,6 +75,29 @@ fn a_damaged_or_missing_journal_is_refused_until_its_loss_is_accepted() {
 }
 
 #[test]
+fn a_missing_folder_is_refused_until_its_loss_is_accepted() {
+    for is_rebooted in [false, true] {
+        survives_crashes(&[], async move |node: &Node| {
+            node.create_buffered(PAYMENTS, &[]).await;
+            node.create_buffered(ORDERS, &[]).await;
+            node.end(Some(Crash::Kill)).await;
+            node.machine.remove_tree(format!("{ROOT}/{}-{}", ORDERS.0, ORDERS.1));
+            if is_rebooted {
+                node.machine.reboot();
+            }
+            for _ in 0..2 {
+                let failure = node.try_start().await;
+                assert!(failure.as_ref().is_some_and(|it| it.contains("that folder is gone")), "{failure:?}");
+            }
+            node.expected.borrow_mut().remove(&ORDERS);
+            node.machine.put(format!("{ROOT}/accept-journal-loss"), Some(Default::default()));
+            node.begin_crash_points();
+            node.start().await;
+        });
+    }
+}
+
+#[test]
 fn a_journal_with_holes_is_no_reason_to_refuse_a_start_after_a_reboot() {
     survives(&[], async |node: &Node| {
         node.create_buffered(PAYMENTS, &[]).await;
