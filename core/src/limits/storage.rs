@@ -14,6 +14,9 @@ pub const APPEND_GROUP_BATCHES_MAX: usize = 256;
 /// Bytes from which a write to a partition takes no further batch.
 pub const APPEND_GROUP_BYTES_MAX: usize = 1024 * 1024;
 
+/// The futures of finished appends that a shard keeps for later ones. Each log that waits for a write needs one.
+pub const IDLE_APPEND_TASKS_MAX: usize = 128;
+
 /// Free disk space that a partition needs to accept records again after a failed write: the size of one write.
 pub const RESUME_FREE_BYTES: u64 = APPEND_GROUP_BYTES_MAX as u64;
 

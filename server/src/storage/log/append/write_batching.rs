@@ -16,7 +16,7 @@ use corelane_core::limits::GATHERED_BYTES_MAX;
 
 use super::passes::{Pass, Passes};
 use super::results::AppendResults;
-use super::runner::TaskRunner;
+use super::runner::TaskRunners;
 use crate::storage::log::PartitionLog;
 use crate::storage::log::locks::Appender;
 use crate::sys::Sys;
@@ -28,7 +28,7 @@ pub(crate) struct WriteBatcher<S: Sys> {
     bytes: Cell<usize>,
     logs: RefCell<Vec<Rc<PartitionLog<S>>>>,
     pub(crate) passes: Rc<Passes>,
-    idle_runner: Cell<Option<TaskRunner<S>>>,
+    runners: TaskRunners<S>,
     /// A result list that the next append of a follower reuses.
     pub(super) idle_results: Cell<Option<AppendResults>>,
 }
@@ -40,7 +40,7 @@ impl<S: Sys> Default for WriteBatcher<S> {
             bytes: Cell::new(0),
             logs: RefCell::default(),
             passes: Rc::default(),
-            idle_runner: Cell::new(None),
+            runners: TaskRunners::new(),
             idle_results: Cell::new(None),
         }
     }
@@ -110,7 +110,7 @@ impl<S: Sys> WriteBatcher<S> {
 
     /// Runs the task of a log's queue.
     pub(in crate::storage) fn drain(&self, sys: &S, appender: Appender<S>) {
-        self.idle_runner.set(self.idle_runner.take().unwrap_or_else(TaskRunner::new).run(sys, appender));
+        self.runners.run(sys, appender);
     }
 }
 
