@@ -151,7 +151,7 @@ pub static BROKER: &[Definition] = &[
     password("corelane.web.ssl.key.password").acts(),
     string("corelane.web.ssl.keystore.location").acts(),
     password("corelane.web.ssl.keystore.password").acts(),
-    int("corelane.write.behind.bytes").default("134217728").between(0, 1_073_741_824).acts(),
+    int("corelane.write.behind.bytes").default("268435456").between(0, 1_073_741_824).acts(),
     class("create.topic.policy.class.name").of_controllers(DefaultOnly),
     int("default.replication.factor").default("1").acts(),
     long("delegation.token.expiry.check.interval.ms").default("3600000").at_least(1).acts(),

@@ -32,8 +32,9 @@ pub const BUSY_LOG_BYTES_MIN: u64 = 1024 * 1024;
 pub const BUSY_ROUND_MS_MAX: u64 = 1_500;
 /// It ends if that takes longer than this. Linux writes the journal back every 30 s, which then adds at most 13 %.
 pub const ROUND_MS_MAX: u64 = 2_000;
-/// A tail journal without a busy log is removed after this time, and its pool is freed.
-pub const TAIL_JOURNAL_IDLE_MS_MAX: u64 = 60_000;
+/// A tail journal without a busy log is removed after this time, and its pool is freed. After a short burst, that is
+/// before Linux writes it back.
+pub const TAIL_JOURNAL_IDLE_MS_MAX: u64 = 20_000;
 
 /// Records of up to this age, and at least half of it, would probably still be in the page cache.
 pub const RECENT_RECORDS_MS_MAX: u64 = 60_000;
@@ -49,7 +50,9 @@ pub const DIRECT_WRITE_SAMPLE_MS: u64 = 500;
 /// Bytes of the trial write before a tail journal is opened.
 pub const TRIAL_WRITE_BYTES: u64 = 2 * 1024 * 1024;
 /// One of so many trial writes must be fast. They compete with the writeback of the same logs.
-pub const TRIAL_WRITES_MAX: u32 = 10;
-pub const TRIAL_WRITE_INTERVAL_MS: u64 = 20;
-/// The time until a slow or failing device gets its next trial.
-pub const DIRECT_WRITE_PAUSE_MS: u64 = 30_000;
+pub const TRIAL_WRITES_MAX: u32 = 5;
+pub const TRIAL_WRITE_INTERVAL_MS: u64 = 40;
+/// The time until the next trial of a device that was fast for as long. Good disks stall too, as after a deletion.
+pub const DIRECT_WRITE_PAUSE_MS_MIN: u64 = 2_000;
+/// It doubles up to this time while the device stays slow. A failing one waits this long at once.
+pub const DIRECT_WRITE_PAUSE_MS_MAX: u64 = 30_000;

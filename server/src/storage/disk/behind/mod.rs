@@ -25,10 +25,11 @@ use std::sync::Arc;
 
 use corelane_core::base::{Monotonic, Offset};
 use corelane_core::limits::{
-    DIRECT_WRITE_PAUSE_MS, HOUSEKEEPING_INTERVAL_MS, JOURNAL_DISK_PARTS, RESUME_INTERVAL_MS, TAIL_JOURNAL_IDLE_MS_MAX,
+    DIRECT_WRITE_PAUSE_MS_MAX, HOUSEKEEPING_INTERVAL_MS, JOURNAL_DISK_PARTS, RESUME_INTERVAL_MS,
+    TAIL_JOURNAL_IDLE_MS_MAX,
 };
 use corelane_core::log::journal::TailJournalId;
-use corelane_core::log::write_behind::{LogActivity, PoolSize, Rounds, Shortfall};
+use corelane_core::log::write_behind::{LogActivity, PoolSize, Rounds, Shortfall, pause_ms};
 
 use self::journal::TailJournal;
 use self::member::{Member, OnFailure};
@@ -64,6 +65,7 @@ pub(in crate::storage) struct WriteBehind<S: Sys> {
     stop_requested: Signal,
     /// Set while the page cache has taken over.
     retry_at: Cell<Option<Monotonic>>,
+    last_pause_ms: Cell<u64>,
     may_have_files: Cell<bool>,
 }
 
@@ -81,6 +83,7 @@ impl<S: Sys> WriteBehind<S> {
             is_stopping: Cell::new(false),
             stop_requested: Signal::default(),
             retry_at: Cell::new(None),
+            last_pause_ms: Cell::new(0),
             may_have_files: Cell::new(false),
         })
     }
@@ -119,29 +122,40 @@ impl<S: Sys> WriteBehind<S> {
     }
 
     async fn run(&self) {
+        let mut served_ns = 0;
         let outcome = match self.open().await {
             Ok(journal) => {
+                let opened_at = self.sys.now();
                 self.retry_at.set(None);
                 tracing::info!(target: OPERATIONS, directory = %self.root.display(), shard = self.sys.shard().0,
                     "busy logs use direct I/O");
                 self.journal.replace(Some(Rc::clone(&journal)));
                 let tended = self.tend(&journal).await;
+                served_ns = self.sys.now().since_ns(opened_at);
                 journal.close().await.and(tended)
             }
             Err(error) => Err(error),
         };
-        if let Err(error) = outcome {
-            let is_lasting = error.kind() == io::ErrorKind::Unsupported;
-            let retry_at = if is_lasting { Monotonic(u64::MAX) } else { self.sys.now().plus_ms(DIRECT_WRITE_PAUSE_MS) };
-            if self.retry_at.replace(Some(retry_at)).is_none() {
-                let reason = WithRemedy(&error);
-                tracing::info!(target: OPERATIONS, directory = %self.root.display(), shard = self.sys.shard().0, %reason,
-                    "busy logs use the page cache");
-            }
+        if let Err(error) = outcome
+            && self.retry_at.replace(Some(self.retry_time(&error, served_ns))).is_none()
+        {
+            let reason = WithRemedy(&error);
+            tracing::info!(target: OPERATIONS, directory = %self.root.display(), shard = self.sys.shard().0, %reason,
+                "busy logs use the page cache");
         }
         while self.remove().await.is_err() && !self.is_stopping.get() {
             self.sys.sleep_until(self.sys.now().plus_ms(RESUME_INTERVAL_MS)).await;
         }
+    }
+
+    fn retry_time(&self, error: &io::Error, served_ns: u64) -> Monotonic {
+        if error.kind() == io::ErrorKind::Unsupported {
+            return Monotonic(u64::MAX);
+        }
+        let is_shortfall = error.get_ref().is_some_and(|cause| cause.is::<Shortfall>());
+        self.last_pause_ms
+            .update(|last| if is_shortfall { pause_ms(last, served_ns) } else { DIRECT_WRITE_PAUSE_MS_MAX });
+        self.sys.now().plus_ms(self.last_pause_ms.get())
     }
 
     async fn open(&self) -> io::Result<Rc<TailJournal<S>>> {

@@ -1,6 +1,8 @@
 //! Writes fail or hang, and the disk is full.
 
-use corelane_core::limits::{DIRECT_WRITE_PAUSE_MS, RESUME_INTERVAL_MS, TAIL_AGE_MS_MAX};
+use corelane_core::limits::{
+    DIRECT_WRITE_PAUSE_MS_MAX, DIRECT_WRITE_PAUSE_MS_MIN, RESUME_INTERVAL_MS, TAIL_AGE_MS_MAX,
+};
 use corelane_core::protocol::ErrorCode;
 use corelane_simulation::disk::{Crash, FileFault};
 
@@ -16,12 +18,27 @@ fn a_failed_write_of_a_segment_frees_no_entry() {
             node.set_segment_fault(ORDERS, Some(FileFault::FailWrites));
             node.executor.sleep_ms(2 * TAIL_AGE_MS_MAX).await;
             node.set_segment_fault(ORDERS, None);
-            node.executor.sleep_ms(DIRECT_WRITE_PAUSE_MS + 3 * RESUME_INTERVAL_MS).await;
+            node.executor.sleep_ms(DIRECT_WRITE_PAUSE_MS_MAX + 3 * RESUME_INTERVAL_MS).await;
             node.produce(PAYMENTS, MANY, SMALL_BYTES).await;
             assert_eq!(node.try_produce(ORDERS, SMALL_BYTES).await, ErrorCode::KAFKA_STORAGE_ERROR);
             node.end(end).await;
         });
     }
+}
+
+#[test]
+fn a_start_does_not_miss_a_deleted_log_whose_tail_has_failed() {
+    survives_crashes(&[], async |node: &Node| {
+        node.create_buffered(ORDERS, &[]).await;
+        // This one keeps the journal.
+        node.create_buffered(PAYMENTS, &[]).await;
+        [ORDERS, PAYMENTS].into_iter().for_each(|it| node.set_segment_fault(it, Some(FileFault::FailWrites)));
+        node.executor.sleep_ms(2 * TAIL_AGE_MS_MAX).await;
+        [ORDERS, PAYMENTS].into_iter().for_each(|it| node.set_segment_fault(it, None));
+        node.begin_crash_points();
+        node.delete(ORDERS.0).await;
+        node.executor.sleep_ms(RESUME_INTERVAL_MS).await;
+    });
 }
 
 #[test]
@@ -34,7 +51,7 @@ fn a_failed_write_of_the_journal_refuses_no_record() {
         node.produce(ORDERS, 1, SMALL_BYTES).await;
         assert!(node.has_last_record(ORDERS), "acknowledged without a copy in the page cache");
         node.until("the journal is removed", || node.tail_files().is_empty()).await;
-        node.executor.sleep_ms(DIRECT_WRITE_PAUSE_MS).await;
+        node.executor.sleep_ms(DIRECT_WRITE_PAUSE_MS_MAX).await;
         node.buffer(ORDERS, 2).await;
     });
 }
@@ -76,7 +93,7 @@ fn a_full_disk_refuses_producers_and_serves_readers() {
         while node.try_produce(ORDERS, 9_000).await == ErrorCode::NONE {}
         node.check().await;
         node.machine.free_disk();
-        node.executor.sleep_ms(DIRECT_WRITE_PAUSE_MS + RESUME_INTERVAL_MS).await;
+        node.executor.sleep_ms(DIRECT_WRITE_PAUSE_MS_MAX + RESUME_INTERVAL_MS).await;
         node.buffer(ORDERS, 2).await;
     });
 }
@@ -92,5 +109,22 @@ fn a_segment_that_hangs_sends_the_other_logs_to_the_page_cache() {
         node.executor.within(3_000, produced).await.expect("nobody waits for that segment");
         assert!(node.has_last_record(PAYMENTS));
         node.check().await;
+    });
+}
+
+#[test]
+fn a_stall_of_a_good_disk_costs_only_a_short_pause() {
+    survives(&[], async |node: &Node| {
+        node.create_buffered(PAYMENTS, &[]).await;
+        node.create_buffered(ORDERS, &[]).await;
+        node.executor.sleep_ms(DIRECT_WRITE_PAUSE_MS_MIN).await;
+        node.buffer(ORDERS, 1).await;
+        node.set_segment_fault(ORDERS, Some(FileFault::Delay { ms: 3_000 }));
+        node.buffer(ORDERS, 10).await;
+        node.produce(PAYMENTS, MANY, SMALL_BYTES).await;
+        node.set_segment_fault(ORDERS, None);
+        node.until("the journal is removed", || node.tail_files().is_empty()).await;
+        node.executor.sleep_ms(DIRECT_WRITE_PAUSE_MS_MIN).await;
+        node.buffer(PAYMENTS, 2).await;
     });
 }
