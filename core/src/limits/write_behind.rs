@@ -25,6 +25,12 @@ pub const TAIL_RESERVED_BYTES_MAX: u64 = 32 * 1024 * 1024;
 /// It also takes at least one of this many parts of its segment so far, so that the file gets few extents.
 pub const TAIL_RESERVED_PARTS: u64 = 8;
 
+/// From this size on, records go from tail buffers to the socket without a copy in between.
+pub const BUFFERED_SEND_BYTES_MIN: u64 = 4 * 1024;
+/// One send gathers about so many bytes of tail buffers, from so many parts of a response.
+pub const BUFFERED_SEND_BYTES_MAX: usize = 256 * 1024;
+pub const BUFFERED_SEND_SLICES_MAX: usize = 256;
+
 /// A log is written behind if it appends this much in a round, and stays there with half of it. Smaller writes would
 /// give the device far more requests than the page cache does.
 pub const BUSY_LOG_BYTES_MIN: u64 = 1024 * 1024;

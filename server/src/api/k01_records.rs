@@ -14,7 +14,8 @@ use std::io;
 use bytes::Bytes;
 use corelane_core::base::{FilePosition, Offset};
 use corelane_core::limits::{
-    FETCH_UNRESERVED_BYTES, LIGHT_BYTES_MAX, LIGHT_PARTITIONS_MAX, LISTED_ABORTED_BYTES, SEND_FILE_BYTES_MIN,
+    BUFFERED_SEND_BYTES_MIN, FETCH_UNRESERVED_BYTES, LIGHT_BYTES_MAX, LIGHT_PARTITIONS_MAX, LISTED_ABORTED_BYTES,
+    SEND_FILE_BYTES_MIN,
 };
 use corelane_core::log::read_plan::{HeaderWalk, ReadLimits, Walked};
 use corelane_core::protocol::ErrorCode;
@@ -190,7 +191,13 @@ async fn read_partitions<S: ShardSys>(
             && options.may_copy
             && options.format.is_none()
             && shard.storage.tail_cache.has_batches(&range.batches, range.whole_bytes as usize);
-        let file_bytes_min = if is_cached { 0 } else { options.file_bytes_min };
+        let file_bytes_min = if is_cached {
+            0
+        } else if options.format.is_none() && range.batches.is_buffered() {
+            options.file_bytes_min.min(BUFFERED_SEND_BYTES_MIN)
+        } else {
+            options.file_bytes_min
+        };
         if let Some((stand_in, len)) = from_file(&range, limit, is_first, file_bytes_min) {
             let mut batches = range.batches;
             if !is_cached {

@@ -4,6 +4,7 @@
 
 mod account;
 mod changes;
+mod frames;
 mod in_progress;
 mod large;
 pub(crate) mod liveness;

@@ -17,13 +17,13 @@ use corelane_core::base::Monotonic;
 use corelane_core::limits::{PIPELINE_BYTES_MAX, PIPELINE_REQUESTS_MAX, SLOW_PIPELINE_BYTES_MAX, SLOW_PIPELINE_MS};
 use corelane_core::protocol::ApiKey;
 
+use super::frames::send_frame;
 use super::liveness::Liveness;
 use crate::counters::latency::{Stage, Stages};
 use crate::counters::requests::Requests;
 use crate::request::memory_budget::ResponseMemory;
-use crate::request::response::{Piece, Response};
+use crate::request::response::Response;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::{Source, StoredBatches};
 use crate::task_sync::Signal;
 use crate::transport::Transport;
 
@@ -203,7 +203,7 @@ impl<S: ShardSys> ResponseQueue<S> {
                 }
             };
             sent.push(SentResponse { key, received_at, served_at, memory });
-            if self.send_frame(&mut slices, pieces).await.is_err() {
+            if send_frame(&self.sys, &self.transport, &mut slices, pieces).await.is_err() {
                 self.close();
             }
             if self.is_closed.get() {
@@ -250,43 +250,6 @@ impl<S: ShardSys> ResponseQueue<S> {
             self.stages.add(Stage::Whole, received_at, now);
             self.counters.ended(key, received_at, now);
         }
-    }
-
-    /// Adds the bytes of a frame to `slices`. A piece of a file is sent here, after the slices before it.
-    async fn send_frame(&self, slices: &mut Vec<Bytes>, pieces: Vec<Piece<S::File>>) -> std::io::Result<()> {
-        for piece in pieces {
-            match piece {
-                Piece::Bytes(bytes) => slices.push(bytes),
-                Piece::Stored { batches, len } => {
-                    if !slices.is_empty() {
-                        self.transport.send(std::mem::take(slices)).await?;
-                    }
-                    self.send_stored(&batches, len).await?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Sends each part of the batches from where it is at that moment.
-    async fn send_stored(&self, batches: &StoredBatches<S::File>, len: u32) -> std::io::Result<()> {
-        let mut position = batches.position();
-        let end = position.plus(len.into());
-        while position < end {
-            position = match batches.source(position..end) {
-                Source::Memory(slices) => {
-                    let sent = self.transport.send_some(slices).await?;
-                    self.sys.pace().await;
-                    position.plus(sent as u64)
-                }
-                Source::File(part_end) => {
-                    let part_len = (part_end.0 - position.0) as u32;
-                    self.transport.send_file(batches.file(), position, part_len, batches.final_end()).await?;
-                    part_end
-                }
-            };
-        }
-        Ok(())
     }
 
     /// Whether the responses to all requests are handed to the socket.

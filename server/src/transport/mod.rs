@@ -11,7 +11,7 @@ use std::io;
 
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::FilePosition;
-use corelane_core::limits::ANNOUNCED_RANGE_BYTES_MAX;
+use corelane_core::limits::{ANNOUNCED_RANGE_BYTES_MAX, TLS_SEND_BYTES};
 use corelane_core::security::Principal;
 use corelane_tls::Session;
 
@@ -106,10 +106,12 @@ impl<S: Sys> Transport<S> {
         if self.tls.get().is_none() {
             return self.sys.send_some(&self.connection, slices).await;
         }
-        let copy = Bytes::copy_from_slice(slices.first().map_or(&[], |first| first));
-        drop(slices);
+        let mut copy = Vec::with_capacity(slices.iter().map(Bytes::len).sum::<usize>().min(TLS_SEND_BYTES));
+        for slice in slices {
+            copy.extend_from_slice(&slice[..slice.len().min(TLS_SEND_BYTES - copy.len())]);
+        }
         let bytes = copy.len();
-        self.send(vec![copy]).await.map(|()| bytes)
+        self.send(vec![copy.into()]).await.map(|()| bytes)
     }
 
     /// Sends `len` bytes of a file from `position`, in order with the other sends. It may

@@ -35,6 +35,11 @@ impl Buffered {
         Self(Some(places))
     }
 
+    /// Whether a chunk still has the `start` of the planned range.
+    pub(in crate::storage) fn has(&self, start: FilePosition) -> bool {
+        self.0.as_deref().and_then(<[_]>::first).is_some_and(|first| first.start <= start && first.chunk.exists())
+    }
+
     /// Finds the first bytes of a range that is not empty. From memory, it stops after about `bytes_max`.
     pub(crate) fn source(&self, Range { start, end }: Range<FilePosition>, bytes_max: usize) -> Source {
         let places = self.0.as_deref().unwrap_or_default();

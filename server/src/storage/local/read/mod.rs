@@ -24,9 +24,6 @@ use super::locks::Segments;
 use crate::storage::disk::{Buffered, Source};
 use crate::sys::{OpenMode, Sys};
 
-/// One send takes no more from tail buffers.
-const SENT_AT_ONCE_BYTES: usize = 256 * 1024;
-
 /// An open file of a log. Other layers can read it only through [`LocalLog::read`].
 pub(in crate::storage) struct ReadHandle<File> {
     pub(super) file: File,
@@ -68,9 +65,14 @@ impl<File> StoredBatches<File> {
         }
     }
 
-    /// Where the first bytes of a range of the batches are now.
-    pub(crate) fn source(&self, range: Range<FilePosition>) -> Source {
-        self.buffered.source(range, SENT_AT_ONCE_BYTES)
+    /// Where the first bytes of a range of the batches are now. From memory, it stops after about `bytes_max`.
+    pub(crate) fn source(&self, range: Range<FilePosition>, bytes_max: usize) -> Source {
+        self.buffered.source(range, bytes_max)
+    }
+
+    /// Whether the batches begin in a tail buffer now.
+    pub(crate) fn is_buffered(&self) -> bool {
+        self.buffered.has(self.position)
     }
 
     /// The file, for the parts whose [source](Self::source) it is.
