@@ -352,7 +352,8 @@ impl Consumer {
 
     fn fetch(&mut self, now: Monotonic, client: &mut Client, node: NodeId) {
         let mut request = FetchRequest {
-            max_wait_ms: self.options.wait_ms_max,
+            // This request leaves out the partitions with undelivered batches, and must not hold up their next one.
+            max_wait_ms: if self.fetched.is_empty() { self.options.wait_ms_max } else { 0 },
             min_bytes: self.options.bytes_min,
             max_bytes: self.options.bytes_max,
             isolation_level: self.isolation_number(),

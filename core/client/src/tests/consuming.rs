@@ -176,3 +176,26 @@ fn a_topic_that_was_deleted_ends_the_consumer_after_a_while() {
     let waited_ms = world.now.since_ns(before) / 1_000_000;
     assert!((UNKNOWN_TOPIC_MS_MAX..UNKNOWN_TOPIC_MS_MAX + 1_000).contains(&waited_ms), "{waited_ms}");
 }
+
+#[test]
+fn a_partition_at_its_end_does_not_hold_up_one_with_records() {
+    let mut world = World::new(filled(Compression::default()));
+    world.connect();
+    let options = ConsumerOptions::default();
+    let wait_ms = options.wait_ms_max;
+    let mut consumer = Consumer::new(options);
+    consumer.assign(TOPIC, PartitionIndex(0), StartOffset::Earliest);
+    consumer.assign(TOPIC, PartitionIndex(1), StartOffset::Latest);
+    let mut last_wait = |consumer: &mut Consumer| {
+        for _ in 0..10 {
+            consumer.advance(world.now, &mut world.client);
+            for (id, result) in world.exchange() {
+                assert!(consumer.handle_answer(world.now, &mut world.client, id, result).is_ok());
+            }
+        }
+        world.broker.fetch_waits.pop()
+    };
+    assert_eq!(last_wait(&mut consumer), Some(0));
+    assert_eq!(std::iter::from_fn(|| consumer.poll_batch()).count(), 10);
+    assert_eq!(last_wait(&mut consumer), Some(wait_ms));
+}

@@ -59,6 +59,8 @@ pub(super) struct FakeBroker {
     pub(super) next_producer: i64,
     /// Requests read: API and version.
     pub(super) seen: Vec<(ApiKey, i16)>,
+    /// The `max_wait_ms` of each Fetch.
+    pub(super) fetch_waits: Vec<i32>,
     /// The number of Metadata responses before the topic exists.
     pub(super) topic_appears_after: usize,
     pub(super) is_deleted: bool,
@@ -76,6 +78,7 @@ impl FakeBroker {
             faults: Vec::new(),
             next_producer: 1_000,
             seen: Vec::new(),
+            fetch_waits: Vec::new(),
             topic_appears_after: 0,
             is_deleted: false,
             leader_hint: LeaderIdAndEpoch::default(),
@@ -270,6 +273,7 @@ impl FakeBroker {
     }
 
     pub(super) fn fetch(&mut self, request: &FetchRequest, injected_error: Option<ErrorCode>) -> FetchResponse {
+        self.fetch_waits.push(request.max_wait_ms);
         let mut responses = Vec::new();
         for topic in &request.topics {
             let mut answers = Vec::new();
