@@ -152,6 +152,20 @@ def test_the_records_of_a_folder_that_was_moved_away_are_kept(broker, killed, in
     killed.assert_kept(broker.start())
 
 
+def test_a_folder_that_returns_after_a_clean_stop_is_refused(broker, killed, tmp_path):
+    folder = broker.directory / f"{TOPIC}-0"
+    moved = shutil.move(folder, tmp_path / folder.name)
+    (broker.directory / ACCEPTANCE).touch()
+    broker.start().stop()
+    shutil.rmtree(folder)
+    shutil.move(moved, folder)
+    for said in refusal(broker), replay(broker.directory).stderr:
+        assert f"{folder.name} may lack acknowledged records" in said, said
+    (broker.directory / ACCEPTANCE).touch()
+    assert replay(broker.directory).returncode == 0
+    killed.forget_lost_ends(broker.start())
+
+
 def test_accepting_a_removed_folder_costs_no_other_log_a_record(broker, killed):
     shutil.rmtree(broker.directory / f"{TOPIC}-0")
     assert ACCEPTANCE in refusal(broker)

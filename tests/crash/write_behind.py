@@ -26,7 +26,7 @@ POOL_BYTES = 1 << 20
 FORCED: dict[str, object] = {"corelane.append.engine": "behind", "corelane.write.behind.bytes": POOL_BYTES}
 ADMIN_ADDRESS = "corelane.admin.address"
 # Before a broker's command, it shows replays.
-LOGGING = ["env", "RUST_LOG=warn,corelane_server::storage::disk=info"]
+LOGGING = ["env", "RUST_LOG=warn,corelane::operations=info"]
 TOPIC, PARTITIONS = "busy", 4
 VALUE_BYTES_MAX = 20_000
 # Records reach their segment within a second, so a machine that stalls before a kill spoils that attempt.

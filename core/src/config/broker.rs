@@ -23,6 +23,7 @@ use super::throttled::ReplicationRates;
 use super::web::{CONNECT_PREFIX, WebConfig};
 use crate::base::NodeId;
 use crate::compact::CompactCollect;
+use crate::limits::TAIL_POOL_BYTES_MIN;
 use crate::metadata::SnapshotRules;
 use crate::quota::{ConnectionLimits, Window};
 use crate::security::acl::AclRules;
@@ -510,6 +511,14 @@ impl Reader {
         self.notices.push(Notice::no_effect(self.location(name), kind, name, &reason));
     }
 
+    fn check_write_behind(&mut self, directories: usize) {
+        const NAME: &str = "corelane.write.behind.bytes";
+        let is_too_small = (1..TAIL_POOL_BYTES_MIN * directories as u64).contains(&self.number(NAME).unsigned_abs());
+        if is_too_small && self.set.contains_key(NAME) && self.text("corelane.append.engine") != "behind" {
+            self.notice(NAME, format!("{NAME} is below 16 MiB for each data directory, so write-behind is off"));
+        }
+    }
+
     /// Checks the rules that involve several settings, and derives the values.
     fn build(&mut self) -> BrokerConfig {
         let node_id = self.node_id();
@@ -534,6 +543,7 @@ impl Reader {
             );
             self.notice("default.replication.factor", message);
         }
+        self.check_write_behind(log_dirs.len());
         if let Err(error) = connections::hosts(self.text(connections::OF_HOSTS)) {
             self.fail(connections::OF_HOSTS, error.to_string());
         }

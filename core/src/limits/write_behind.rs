@@ -58,7 +58,9 @@ pub const TRIAL_WRITE_BYTES: u64 = 2 * 1024 * 1024;
 /// One of so many trial writes must be fast. They compete with the writeback of the same logs.
 pub const TRIAL_WRITES_MAX: u32 = 5;
 pub const TRIAL_WRITE_INTERVAL_MS: u64 = 40;
-/// The time until the next trial of a device that was fast for as long. Good disks stall too, as after a deletion.
+/// A device that has kept up for this time counts as good.
+pub const DIRECT_WRITE_PROVEN_MS: u64 = 5_000;
+/// The time until the next trial of such a device. Good disks stall too, as after a deletion.
 pub const DIRECT_WRITE_PAUSE_MS_MIN: u64 = 2_000;
 /// It doubles up to this time while the device stays slow. A failing one waits this long at once.
 pub const DIRECT_WRITE_PAUSE_MS_MAX: u64 = 30_000;

@@ -4,8 +4,9 @@
 use crate::base::{Monotonic, Offset};
 use crate::limits::{
     BLOCK_BYTES, BUSY_LOG_BYTES_MIN, BUSY_ROUND_MS_MAX, DIRECT_WRITE_BYTES_MAX, DIRECT_WRITE_BYTES_PER_MS_MIN,
-    DIRECT_WRITE_PAUSE_MS_MAX, DIRECT_WRITE_PAUSE_MS_MIN, DIRECT_WRITE_SAMPLE_MS, LAG_MS_MIN, LAG_PAUSE_MS,
-    RECENT_RECORDS_MS_MAX, ROUND_MS_MAX, TAIL_CHUNK_BYTES, TAIL_CHUNKS_MIN, TAIL_CHUNKS_PER_LOG, TAIL_FRAME_PARTS,
+    DIRECT_WRITE_PAUSE_MS_MAX, DIRECT_WRITE_PAUSE_MS_MIN, DIRECT_WRITE_PROVEN_MS, DIRECT_WRITE_SAMPLE_MS, LAG_MS_MIN,
+    LAG_PAUSE_MS, RECENT_RECORDS_MS_MAX, ROUND_MS_MAX, TAIL_CHUNK_BYTES, TAIL_CHUNKS_MIN, TAIL_CHUNKS_PER_LOG,
+    TAIL_FRAME_PARTS,
 };
 
 const NS_PER_MS: u64 = 1_000_000;
@@ -164,7 +165,7 @@ pub enum Shortfall {
 /// The time until the next trial of a device that has fallen short after `served_ns`, and after a pause of `last_ms`.
 #[must_use]
 pub fn pause_ms(last_ms: u64, served_ns: u64) -> u64 {
-    if served_ns >= DIRECT_WRITE_PAUSE_MS_MIN * NS_PER_MS {
+    if served_ns >= DIRECT_WRITE_PROVEN_MS * NS_PER_MS {
         return DIRECT_WRITE_PAUSE_MS_MIN;
     }
     (2 * last_ms.max(DIRECT_WRITE_PAUSE_MS_MIN)).min(DIRECT_WRITE_PAUSE_MS_MAX)
@@ -305,7 +306,7 @@ mod tests {
     #[test]
     fn a_device_that_stays_slow_is_tried_ever_more_rarely() {
         let mut last_ms = 0;
-        let pauses = [0, 500, 0, 0, 0, 2_000, 1_999].map(|served_ms| {
+        let pauses = [0, 500, 0, 0, 0, 5_000, 4_999].map(|served_ms| {
             last_ms = pause_ms(last_ms, served_ms * NS_PER_MS);
             last_ms / 1_000
         });

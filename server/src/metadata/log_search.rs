@@ -82,7 +82,7 @@ impl<'a, S: ShardSys> Search<'a, S> {
         match (copies.as_slice(), self.unreadable) {
             ([], Some(unreadable)) if !self.is_new(partition) => {
                 let refusal = format!(
-                    "the log may be in {}, which is offline; repair or replace that disk, or take it out of log.dirs, \
+                    "the log may be in {}, which is offline; correct its error, or take it out of log.dirs, \
                      and start the broker again",
                     directories[unreadable].path.display()
                 );

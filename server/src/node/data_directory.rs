@@ -264,8 +264,8 @@ async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<AcquiredD
         run.mount_id = mount_id;
         run.write(sys, root).await.map_err(|error| broken(&error))?;
     }
-    let cleanly_stopped =
-        clean.filter(|_| others_before <= run.other_directories).map(|clean| BrokerEpoch(clean.broker_epoch));
+    let is_whole = previous == found && others_before <= run.other_directories;
+    let cleanly_stopped = clean.filter(|_| is_whole).map(|clean| BrokerEpoch(clean.broker_epoch));
     let path = root.to_owned();
     let move_folders = names.iter().filter_map(|entry| MoveFolder::parse(root, &entry.name)).collect();
     Ok(AcquiredDirectory {

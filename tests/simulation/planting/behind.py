@@ -151,13 +151,22 @@ MISTAKES = {
     ),
     "25": Mistake(
         "a start misses the folder of a deleted log",
-        [Edit(f"{WRITE}/behind.rs", "member.unlist().await.and(Err(error))",
-              "if PLANTED { Err(error) } else { member.unlist().await.and(Err(error)) }")],
+        [skipped(f"{WRITE}/behind.rs", "member.abandon().await;")],
         tests("faults::a_start_does_not_miss"),
     ),
     "26": Mistake(
         "a start removes the tokens of logs that are still listed",
         [skipped(MISSING, "tail_files::unlist_members(sys, root, id).await?;")],
         tests("starts::a_replay_is_interrupted"),
+    ),
+    "27": Mistake(
+        "a start after a clean stop does not look for tokens",
+        [before(MISSING, "let mut found = find_tokens(", "if previous == PreviousRun::Stopped { return Ok(previous); }")],
+        tests("starts::a_token_is_refused"),
+    ),
+    "28": Mistake(
+        "a stall of a good disk costs the longest pause",
+        [never(f"{BEHIND}/mod.rs", "cause.is::<Shortfall>()")],
+        tests("faults::a_stall_of_a_good_disk"),
     ),
 }

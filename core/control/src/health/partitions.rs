@@ -186,7 +186,7 @@ fn finding(facts: &Facts, kind: Kind, cause: Cause, faulty: &Faulty, brokers: &[
     let is_offline = kind == Kind::PartitionsOffline;
     let (state, remedy) = match cause {
         Cause::Down => ("are down", "Bring the brokers back."),
-        Cause::FailedDisk => ("are held up by a failed disk", "Repair or replace the disk."),
+        Cause::FailedDisk => ("are held up by a failed disk", "Correct the error that its broker's log names."),
         Cause::FullDisk => ("are held up by a full disk", "Make room on the disk."),
         Cause::Behind if is_offline => {
             ("may be incomplete", "After a crash, the controller compares them first. If it lasts, read the logs.")

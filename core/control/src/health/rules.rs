@@ -104,8 +104,8 @@ fn of_disk(id: NodeId, disk: &Disk, stalled: &[NodeId]) -> Option<Finding> {
         Some(Finding::new(kind, &[id], &title, cause, remedy, &format!("cluster log-dirs --broker-list {id}")))
     };
     if disk.has_failed() {
-        let cause = "Its disk gives errors or hangs. The broker's log names the error.";
-        let remedy = "Repair or replace the disk, and start the broker again. `corelane cluster move --offline` \
+        let cause = "Its disk fails or hangs, or the start has refused its files. The broker's log names the error.";
+        let remedy = "Correct that error, and start the broker again. `corelane cluster move --offline` \
                       rebuilds its replicas on other brokers meanwhile. This shows its directories:";
         return finding(Kind::DiskFailed, "has failed", cause, remedy);
     }

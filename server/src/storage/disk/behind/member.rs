@@ -139,7 +139,7 @@ impl<S: Sys> Member<S> {
     }
 
     /// Lets a start go on without the log's folder.
-    pub(in crate::storage) async fn unlist(&self) -> io::Result<()> {
+    async fn unlist(&self) -> io::Result<()> {
         let TailJournal { sys, folder, .. } = &*self.journal;
         remove_all(sys, [folder.join(&self.name)]).await?;
         match sys.sync_directory(folder.clone()).await {
@@ -147,6 +147,11 @@ impl<S: Sys> Member<S> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             synced => synced,
         }
+    }
+
+    /// Unlists a log that could not be revoked. If that fails too, the journal ends, and takes its list with it.
+    pub(in crate::storage) async fn abandon(&self) {
+        self.unlist().await.unwrap_or_else(|error| self.journal.fail(error));
     }
 
     /// Leaves the journal. Either the token is revoked, or the folder has durably lost the log's name.

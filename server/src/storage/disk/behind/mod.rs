@@ -136,6 +136,9 @@ impl<S: Sys> WriteBehind<S> {
             }
             Err(error) => Err(error),
         };
+        if outcome.is_ok() {
+            self.last_pause_ms.set(0);
+        }
         if let Err(error) = outcome
             && self.retry_at.replace(Some(self.retry_time(&error, served_ns))).is_none()
         {

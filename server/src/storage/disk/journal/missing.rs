@@ -18,6 +18,7 @@ use corelane_core::log::PreviousRun;
 use corelane_core::log::journal::{TailJournalId, Token, file_name};
 use corelane_core::log::names::{DirectoryStage, PartitionDirectory, SegmentFile};
 
+use crate::storage::disk::CLEAN_SHUTDOWN;
 use crate::storage::disk::behind::files as tail_files;
 use crate::storage::disk::run_file::RunFile;
 use crate::storage::disk::segment_files::remove_all;
@@ -57,17 +58,21 @@ impl Replayed<'_> {
                  Restore that journal, or move the partition's folder back to the data directory that has it"
             ));
         }
-        // A token is not synced, so a loss of power may take it and leave the list.
-        let is_there = |id: TailJournalId, tokens: &[Token]| {
-            previous == PreviousRun::OtherBoot || tokens.iter().any(|token| TailJournalId::of_token(*token) == Some(id))
-        };
-        let mut gone =
-            self.members.iter().filter(|(id, folder)| found.get(folder.as_str()).is_none_or(|it| !is_there(*id, it)));
+        let mut gone = self.members.iter().filter(|(id, folder)| {
+            let Some(tokens) = found.get(folder.as_str()) else { return true };
+            let has_token = tokens.iter().any(|token| TailJournalId::of_token(*token) == Some(*id));
+            // A token is not synced, so a loss of power may take it and leave the list.
+            if !has_token && previous == PreviousRun::OtherBoot {
+                tracing::warn!(%folder, "a busy log has no file *.txnindex.cleaned, so it may lack its last records");
+                return false;
+            }
+            !has_token
+        });
         let (id, folder) = gone.next()?;
         Some(format!(
-            "{} may have the only copy of acknowledged records of {folder}, but that folder is gone, was replaced, or has \
-             lost its file *.txnindex.cleaned (logs in that state: {}). Put it back as it was, and run `corelane log \
-             replay` on this data directory before you move it",
+            "{} may have the only copy of acknowledged records of {folder}, but that folder is gone or unreadable, was \
+             replaced, or has lost its file *.txnindex.cleaned (logs in that state: {}). Put it back as it was, and \
+             run `corelane log replay` on this data directory before you move it",
             id.folder(),
             gone.count() + 1
         ))
@@ -111,6 +116,7 @@ pub(super) async fn settle_tokens<S: Sys>(
         // Order: segments end anywhere, and other files are ahead of them. Later starts must know that without the
         // tokens.
         RunFile { boot_id: String::new(), ..RunFile::read(sys, root).await? }.write(sys, root).await?;
+        remove_all(sys, [root.join(CLEAN_SHUTDOWN)]).await?;
         previous = PreviousRun::OtherBoot;
     }
     let mut orphans =

@@ -18,6 +18,7 @@ use corelane_core::log::{PreviousRun, SegmentFileKind};
 
 use super::is_missing;
 use super::missing::{ACCEPTANCE, Replayed, settle_tokens};
+use crate::logging::loggers::OPERATIONS;
 use crate::storage::disk::behind::files as tail_files;
 use crate::storage::disk::folders::PARTITION_METADATA;
 use crate::storage::disk::reserve_file::{Priority, Reserve};
@@ -47,7 +48,7 @@ pub(crate) async fn replay_all<S: Sys>(
     sys: &S,
     root: &Path,
     names: &[DirectoryEntry],
-    mut previous: PreviousRun,
+    previous: PreviousRun,
 ) -> io::Result<PreviousRun> {
     let all = || names.iter().map(|entry| &entry.name);
     let mut used: Vec<&String> = all().filter(|name| journal::is_file_name(name)).collect();
@@ -68,10 +69,9 @@ pub(crate) async fn replay_all<S: Sys>(
         let members = tail_files::members(sys, root, id).await.map_err(|error| named(&id.folder(), error))?;
         replayed.members.extend(members.into_iter().map(|folder| (id, folder)));
     }
-    // Order: every segment is synced, and no token may outlive its journal. A clean stop leaves none.
-    if previous != PreviousRun::Stopped || !used.is_empty() || !tails.is_empty() {
-        previous = settle_tokens(sys, root, names, &replayed, previous).await?;
-    }
+    // Order: every segment is synced, and no token may outlive its journal. A clean stop leaves none, but a folder may
+    // have come from another data directory since.
+    let previous = settle_tokens(sys, root, names, &replayed, previous).await?;
     for id in tails {
         tail_files::remove(sys, root, id).await?;
     }
@@ -127,7 +127,7 @@ async fn replay<S: Sys>(sys: &S, root: &Path, path: &Path, kind: Kind) -> io::Re
     }
     let replayed = replayed.get();
     let obsolete = entries.len() - replayed;
-    tracing::info!(path = %path.display(), replayed, obsolete, "journal replayed");
+    tracing::info!(target: OPERATIONS, path = %path.display(), replayed, obsolete, "journal replayed");
     Ok(file)
 }
 

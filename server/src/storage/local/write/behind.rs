@@ -142,7 +142,8 @@ impl<S: Sys> LocalLog<S> {
     pub(in crate::storage) async fn abandon_tail_journal(&self) -> io::Result<()> {
         let Err(error) = self.leave_tail_journal().await else { return Ok(()) };
         let Some(member) = self.behind.member.borrow().clone() else { return Err(error) };
-        member.unlist().await.and(Err(error))
+        member.abandon().await;
+        Err(error)
     }
 
     /// Lets the journal go on without a log whose folder has durably lost its name, also if its tail has failed.

@@ -1,7 +1,7 @@
 //! Writes fail or hang, and the disk is full.
 
 use corelane_core::limits::{
-    DIRECT_WRITE_PAUSE_MS_MAX, DIRECT_WRITE_PAUSE_MS_MIN, RESUME_INTERVAL_MS, TAIL_AGE_MS_MAX,
+    DIRECT_WRITE_PAUSE_MS_MAX, DIRECT_WRITE_PAUSE_MS_MIN, DIRECT_WRITE_PROVEN_MS, RESUME_INTERVAL_MS, TAIL_AGE_MS_MAX,
 };
 use corelane_core::protocol::ErrorCode;
 use corelane_simulation::disk::{Crash, FileFault};
@@ -117,7 +117,7 @@ fn a_stall_of_a_good_disk_costs_only_a_short_pause() {
     survives(&[], async |node: &Node| {
         node.create_buffered(PAYMENTS, &[]).await;
         node.create_buffered(ORDERS, &[]).await;
-        node.executor.sleep_ms(DIRECT_WRITE_PAUSE_MS_MIN).await;
+        node.executor.sleep_ms(DIRECT_WRITE_PROVEN_MS).await;
         node.buffer(ORDERS, 1).await;
         node.set_segment_fault(ORDERS, Some(FileFault::Delay { ms: 3_000 }));
         node.buffer(ORDERS, 10).await;

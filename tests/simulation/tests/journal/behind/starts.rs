@@ -97,6 +97,25 @@ fn a_missing_folder_is_refused_until_its_loss_is_accepted() {
     }
 }
 
+/// As in a folder that was moved here from a directory with a tail journal.
+#[test]
+fn a_token_is_refused_after_a_clean_stop_until_its_loss_is_accepted() {
+    survives_crashes(&[], async |node: &Node| {
+        node.create_buffered(ORDERS, &[]).await;
+        let token = node.files(ORDERS, ".cleaned").remove(0);
+        node.end(None).await;
+        let segment = node.active_segment(ORDERS);
+        let torn = [&node.machine.file(&segment).unwrap()[..], &[7; 100]].concat();
+        node.machine.put(&segment, Some(torn.into()));
+        node.machine.put(token, Some(Default::default()));
+        let failure = node.try_start().await;
+        assert!(failure.as_ref().is_some_and(|it| it.contains("is missing or empty")), "{failure:?}");
+        node.machine.put(format!("{ROOT}/accept-journal-loss"), Some(Default::default()));
+        node.begin_crash_points();
+        node.start().await;
+    });
+}
+
 #[test]
 fn a_journal_with_holes_is_no_reason_to_refuse_a_start_after_a_reboot() {
     survives(&[], async |node: &Node| {
