@@ -250,7 +250,7 @@ fn a_name_that_can_do_nothing_here_is_accepted_and_named_with_the_reason() {
         assert_eq!(notices.iter().filter(|notice| notice.ends_with(&wanted)).count(), 1, "{line}: {notices:#?}");
         assert_eq!(config.listeners.len(), 1);
     }
-    for (bytes, count) in [("0", 0), ("8MiB", 1), ("16MiB", 0)] {
+    for (bytes, count) in [(0, 0), (8 << 20, 1), (16 << 20, 0)] {
         assert_eq!(broker(&format!("corelane.write.behind.bytes={bytes}")).1.len(), count, "{bytes}");
     }
     let (config, notices) = broker("default.replication.factor=3");

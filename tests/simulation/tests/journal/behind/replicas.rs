@@ -22,6 +22,8 @@ async fn create_buffered(cluster: &Script) -> usize {
         if ALL.into_iter().all(|broker| stored_bytes(broker) + 3 * SMALL_BYTES < records * SMALL_BYTES) {
             return records;
         }
+        // The syncs that create a journal take longer than a hundred records.
+        cluster.executor().sleep_ms(10).await;
     }
     panic!("not every replica is written behind");
 }
