@@ -38,9 +38,9 @@ pub const BUSY_LOG_BYTES_MIN: u64 = 1024 * 1024;
 pub const BUSY_ROUND_MS_MAX: u64 = 1_500;
 /// It ends if that takes longer than this. Linux writes the journal back every 30 s, which then adds at most 13 %.
 pub const ROUND_MS_MAX: u64 = 2_000;
-/// A tail journal without a busy log is removed after this time, and its pool is freed. After a short burst, that is
-/// before Linux writes it back.
-pub const TAIL_JOURNAL_IDLE_MS_MAX: u64 = 20_000;
+/// A tail journal without a busy log is removed after this time, and its pool is freed. New ones need fresh pages, so
+/// bursts should find the old ones.
+pub const TAIL_JOURNAL_IDLE_MS_MAX: u64 = 60_000;
 
 /// Records of up to this age, and at least half of it, would probably still be in the page cache.
 pub const RECENT_RECORDS_MS_MAX: u64 = 60_000;
