@@ -48,8 +48,11 @@ fn a_failed_write_of_the_journal_refuses_no_record() {
         node.create_buffered(PAYMENTS, &[]).await;
         node.begin_crash_points();
         node.machine.set_file_fault(journal_path(), Some(FileFault::FailWrites));
+        // Otherwise the segment would have the record before any response arrives.
+        node.set_segment_fault(ORDERS, Some(FileFault::Delay { ms: 50 }));
         node.produce(ORDERS, 1, SMALL_BYTES).await;
         assert!(node.has_last_record(ORDERS), "acknowledged without a copy in the page cache");
+        node.set_segment_fault(ORDERS, None);
         node.until("the journal is removed", || node.tail_files().is_empty()).await;
         node.executor.sleep_ms(DIRECT_WRITE_PAUSE_MS_MAX).await;
         node.buffer(ORDERS, 2).await;
