@@ -14,7 +14,7 @@ use crate::storage::{Source, StoredBatches};
 use crate::sys::Sys;
 use crate::transport::Transport;
 
-/// What is left of a piece.
+/// The unsent rest of a piece.
 enum Part<'a, File> {
     Bytes(Bytes),
     Stored(&'a StoredBatches<File>, Range<FilePosition>),

@@ -161,7 +161,8 @@ MISTAKES = {
     ),
     "27": Mistake(
         "a start after a clean stop does not look for tokens",
-        [before(MISSING, "let mut found = find_tokens(", "if previous == PreviousRun::Stopped { return Ok(previous); }")],
+        [before(MISSING, "let mut found = find_tokens(",
+                "if previous == PreviousRun::Stopped { return Ok(previous); }")],
         tests("starts::a_token_is_refused"),
     ),
     "28": Mistake(
