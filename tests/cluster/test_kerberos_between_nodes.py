@@ -60,10 +60,14 @@ def replicate(cluster, topic):
     """Each broker leads one partition."""
     numbers = list(cluster.brokers)
     cluster.create_topic(topic, *(numbers[at:] + numbers[:at] for at in range(len(numbers))))
-    for index, broker in enumerate(cluster.brokers.values()):
-        with Session(broker.address) as session:
-            produce = partial(session.produce, topic, small(b"copied"), partition=index)
-            assert until_ready(produce, {NOT_LEADER_OR_FOLLOWER}).error == 0
+
+    def produce(index):
+        """A broker that is silent for a second, while it replaces a refused ticket, is fenced."""
+        with Session(cluster.await_preferred_leader(topic, index).address) as session:
+            return session.produce(topic, small(b"copied"), partition=index)
+
+    for index in range(len(numbers)):
+        assert until_ready(partial(produce, index), {NOT_LEADER_OR_FOLLOWER}).error == 0
         until("all have the record", lambda at=index: all(b"copied" in cluster.log(it, topic, at) for it in numbers))
 
 

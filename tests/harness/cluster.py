@@ -271,20 +271,31 @@ class Cluster:
 
     def await_leader(self, topic: str, *among: int, index: int = 0) -> ClusterBroker:
         """Waits until one of these brokers leads, and knows it."""
+        return until(f"one of {among} leads {topic}-{index}", lambda: self._leader_among(topic, index, among))
+
+    def await_preferred_leader(self, topic: str, index: int = 0) -> ClusterBroker:
+        """Waits until the first replica that runs leads. One that was fenced for a moment gets its partition back."""
 
         def leads() -> ClusterBroker:
             partition = self.partition(topic, index)
-            leader = self.brokers.get(partition.leader_id)
-            if leader is None or leader.node_id not in among:
-                raise NotYet(f"{partition}")
-            asked = [{"name": topic, "partitions": [{"index": index, "timestamp": -1}]}]
-            with Connection(leader.address) as connection:
-                answer = connection.call("ListOffsets", 7, topics=asked).topics[0].partitions[0]
-            if answer.error != 0:
-                raise NotYet(f"{leader.node_id} leads, and answers {answer}")
-            return leader
+            first = next((it for it in partition.replicas if self.brokers[it].is_alive()), -1)
+            if partition.replicas and partition.leader_id != first:
+                self.change("ElectLeaders", 2, election_type=0, topics=[{"name": topic, "partitions": [index]}])
+            return self._leader_among(topic, index, [first])
 
-        return until(f"one of {among} leads {topic}-{index}", leads)
+        return until(f"the first replica leads {topic}-{index}", leads)
+
+    def _leader_among(self, topic: str, index: int, among: Sequence[int]) -> ClusterBroker:
+        partition = self.partition(topic, index)
+        leader = self.brokers.get(partition.leader_id)
+        if leader is None or leader.node_id not in among:
+            raise NotYet(f"{partition}")
+        asked = [{"name": topic, "partitions": [{"index": index, "timestamp": -1}]}]
+        with Connection(leader.address) as connection:
+            answer = connection.call("ListOffsets", 7, topics=asked).topics[0].partitions[0]
+        if answer.error != 0:
+            raise NotYet(f"{leader.node_id} leads, and answers {answer}")
+        return leader
 
     def await_isr(self, topic: str, *members: int, index: int = 0) -> None:
         """Waits until all brokers that run know of these members."""
@@ -342,7 +353,7 @@ class Cluster:
         for index, replicas in enumerate(assignment):
             running = [number for number in replicas if self.brokers[number].is_alive()]
             self.await_isr(name, *running, index=index)
-            self.await_leader(name, running[0], index=index)
+            self.await_preferred_leader(name, index)
 
     def delete_topic(self, name: str) -> None:
         """Returns when all brokers that run know of it."""
