@@ -20,6 +20,7 @@ COMMANDS = {
     "workloads": "CPU, memory, latency and capacity on the workloads of `corelane perf run` (the default)",
     "cost": "the CPU for identical requests",
     "throughput": "the highest throughput, a replay from the disk, and the work of the device",
+    "sweep": "each feature on a small and a large input, with the worst gap first",
     "neighbours": "the latency of a small stream beside other work",
     "soak": "30 minutes of `keys`, while segments roll and retention deletes",
     "publish": "writes the results of `table` and `neighbours` into the README and docs/benchmarks",

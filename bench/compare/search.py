@@ -39,8 +39,9 @@ CLIENT_CPU = max(os.sched_getaffinity(0))
 class Search:
     """Stands in for the browser."""
 
-    def __init__(self, address: str, password: str, records: int):
+    def __init__(self, address: str, password: str, topic: str, records: int):
         self.address = address
+        self.topic = topic
         self.records = records
         self.cursor = ""
         self.remaining = records
@@ -59,7 +60,7 @@ class Search:
 
     def step(self) -> int:
         """Returns the number of records searched. At the end of the topic, the search begins again."""
-        step = json.loads(self.post("/messages/step", topic="large", search="no such text", cursor=self.cursor)[1])
+        step = json.loads(self.post("/messages/step", topic=self.topic, search="no such text", cursor=self.cursor)[1])
         if step["rows"] or step["warnings"] or step["scanned"] + step["remaining"] != self.remaining:
             raise SystemExit(f"with {self.remaining} records to go, the search answered {step}")
         self.cursor, self.remaining = (step["cursor"], step["remaining"]) if step["remaining"] else ("", self.records)
@@ -130,7 +131,7 @@ def main(argv: list[str]) -> int:
             forget(broker.directory)
             # The aftermath of the writes must not widen the spread of the rounds alone.
             p99_ms(broker, options.seconds)
-            search = Search(address, password, records)
+            search = Search(address, password, "large", records)
             for _ in range(options.rounds):
                 results.add(row, "corelane", one_round(broker, search, options.seconds))
         finally:

@@ -18,6 +18,7 @@ with pytest.MonkeyPatch.context() as patch:
     import neighbours
     import schedule
     import soak
+    import sweep
     import watch
     import workloads
     from ordered.workers import Job, check
@@ -47,6 +48,17 @@ def test_the_work_of_a_device_is_counted_for_the_stored_bytes():
     after = device.parse_counts("  12 8 3000 9  36 8 12000 9 0 6 6")
     assert device.work(before, after, 1_024_000) == {device.WRITTEN: 2, device.READ: 0.5, device.REQUESTS: 7.8125}
     assert device.work(None, None, 1) == {}
+
+
+def test_the_sweep_lists_the_worst_gap_first_and_compares_each_path_by_its_own_figure():
+    results = Results("", "", "", {}, {"corelane": {}, "kafka": {}})
+    for path, ours, kafkas in (("lz4-small", (1, 9), (4, 9)), ("produce-large", (1, 6), (9, 8))):
+        for subject, (cpu, time) in (("corelane", ours), ("kafka", kafkas)):
+            results.add(path, subject, {sweep.CPU: cpu, sweep.TIME: time})
+    results.add("search-small", "corelane", {sweep.CPU: 1, sweep.TIME: 10, sweep.FLOOR: 2})
+    rows = [line.strip("| ").split(" | ") for line in sweep.ranking(results).splitlines() if line.startswith("| `")]
+    expected = [("`produce-large`", "0.75"), ("`lz4-small`", "0.25"), ("`search-small`", "5")]
+    assert [(row[0], row[-1]) for row in rows] == expected
 
 
 def test_each_round_begins_with_another_subject():

@@ -7,6 +7,7 @@ send larger batches to a slower broker.
 import argparse
 import math
 import time
+from collections.abc import Collection
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
@@ -38,7 +39,7 @@ JOURNALS = "written by a shard, in journals of 64 MiB"
 def main(argv: list[str]) -> int:
     parser = new_parser("cost", __doc__)
     add = parser.add_argument
-    add("--shapes", type=shape_names, default=list(SHAPES),
+    add("--shapes", type=partial(matching, SHAPES), default=list(SHAPES),
         help=f"names or patterns, with commas (default: {', '.join(SHAPES)})")
     add("--seconds", type=duration, help="of a turn (default: %(default)s)")
     add("--strict-seconds", type=duration,
@@ -58,12 +59,12 @@ def duration(text: str) -> float:
     return float(text)
 
 
-def shape_names(text: str) -> list[str]:
+def matching(names: Collection[str], text: str) -> list[str]:
     patterns = text.split(",")
     for pattern in patterns:
-        if not any(fnmatchcase(name, pattern) for name in SHAPES):
-            raise argparse.ArgumentTypeError(f"{pattern!r} matches none of {', '.join(SHAPES)}")
-    return [name for name in SHAPES if any(fnmatchcase(name, pattern) for pattern in patterns)]
+        if not any(fnmatchcase(name, pattern) for name in names):
+            raise argparse.ArgumentTypeError(f"{pattern!r} matches none of {', '.join(names)}")
+    return [name for name in names if any(fnmatchcase(name, pattern) for pattern in patterns)]
 
 
 def ratios(results: Results) -> str:

@@ -1,17 +1,19 @@
 """The shapes of requests, and their batches."""
 
+import gzip
 import random
 import struct
 from dataclasses import dataclass, replace
 from functools import cache
 
+import cramjam
 import lz4.frame
 import zstandard
 
 from harness.batch import HEADER, Batch
 
-LZ4 = 3
-ZSTD = 4
+GZIP, SNAPPY, LZ4, ZSTD = range(1, 5)
+CODECS = {"gzip": GZIP, "snappy": SNAPPY, "lz4": LZ4, "zstd": ZSTD}
 
 
 @dataclass(frozen=True)
@@ -69,7 +71,11 @@ def template(shape: Shape, partition: int) -> bytes:
     records = [(source.randbytes(8), text(source, shape.record_bytes)) for _ in range(shape.batch_records)]
     plain = Batch(records, attributes=shape.codec).encode()
     body = plain[HEADER.size :]
-    if shape.codec == LZ4:
+    if shape.codec == GZIP:
+        body = gzip.compress(body)
+    elif shape.codec == SNAPPY:
+        body = bytes(cramjam.snappy.compress_raw(body))
+    elif shape.codec == LZ4:
         # Kafka refuses linked blocks.
         body = lz4.frame.compress(body, block_linked=False, store_size=False)
     elif shape.codec == ZSTD:

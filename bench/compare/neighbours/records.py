@@ -149,7 +149,7 @@ def keyed_batch() -> bytes:
 
 
 @contextmanager
-def compaction(cluster: Cluster, topic: str) -> Iterator[Step]:
+def compaction(cluster: Cluster, topic: str, batches: int = COMPACTED_BATCHES) -> Iterator[Step]:
     """The log is written first and then gets its policy, so that the step is only the cleaner's work."""
 
     def log_bytes() -> int:
@@ -163,7 +163,7 @@ def compaction(cluster: Cluster, topic: str) -> Iterator[Step]:
 
     shape = Shape(partitions=1, batch_records=COMPACTED_BATCH_RECORDS, record_bytes=0, readers=0)
     with opened(cluster, topic, shape, {"segment.bytes": 4 * MIB}) as load:
-        for index in range(COMPACTED_BATCHES):
+        for index in range(batches):
             load.batches = [bytearray(keyed_batch().replace(KEY_PREFIX, b"%06d" % (index // 2)))]
             load.step()
         cluster.settle()

@@ -134,11 +134,16 @@ def follower_catch_up(client: Client) -> Figures:
     finally:
         os.kill(follower.process.pid, signal.SIGCONT)
     begun = time.monotonic()
-    with Connection(follower.address, CATCH_UP_SECONDS_MAX) as connection:
-        while stored_bytes(connection, load.topic) < load.steps * load.step_bytes:
-            assert time.monotonic() < begun + CATCH_UP_SECONDS_MAX, "the follower does not catch up"
-            time.sleep(FOLLOWER_LOOK_SECONDS)
+    await_follower(cluster, load)
     return {RATE: client.mb_per_second(load.steps, begun)}
+
+
+def await_follower(cluster: Cluster, load: Load, place: int = -1) -> None:
+    deadline = time.monotonic() + CATCH_UP_SECONDS_MAX
+    with Connection(cluster.nodes[place].address, CATCH_UP_SECONDS_MAX) as connection:
+        while stored_bytes(connection, load.topic) < load.steps * load.step_bytes:
+            assert time.monotonic() < deadline, "the follower does not catch up"
+            time.sleep(FOLLOWER_LOOK_SECONDS)
 
 
 def stored_bytes(connection: Connection, name: str) -> int:

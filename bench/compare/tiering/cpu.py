@@ -1,6 +1,7 @@
 """The CPU time for a GiB that goes to a directory and comes back, against Kafka with Aiven's plugin."""
 
 import argparse
+from collections.abc import Mapping
 from contextlib import ExitStack
 
 import machine
@@ -27,12 +28,14 @@ CHUNK_CACHE = {
 KAFKAS = {"Kafka": {}, "Kafka with a chunk cache": CHUNK_CACHE}
 
 
+def with_plugin(cache: Mapping[str, object]) -> Cluster:
+    kafka = with_store(Subject("kafka"), cache)
+    kafka.settings = plugin_settings(store_of(kafka)) | kafka.settings
+    return kafka
+
+
 def against_kafka(subject: Subject, options: argparse.Namespace, results: Results) -> list[Ratio]:
-    clusters = {"Corelane": with_store(subject, UNPACED)}
-    for name, cache in KAFKAS.items():
-        kafka = with_store(Subject("kafka"), cache)
-        kafka.settings = plugin_settings(store_of(kafka)) | kafka.settings
-        clusters[name] = kafka
+    clusters = {"Corelane": with_store(subject, UNPACED)} | {name: with_plugin(it) for name, it in KAFKAS.items()}
     with ExitStack() as stack:
         for cluster in clusters.values():
             stack.enter_context(cluster)
