@@ -198,7 +198,7 @@ pub(crate) struct Compressor(Encoder);
 
 enum Encoder {
     None(Output),
-    Gzip(flate2::write::GzEncoder<Output>),
+    Gzip(Box<flate2::write::GzEncoder<Output>>),
     Snappy(Box<snappy::Writer<Output>>),
     Lz4(lz4::Encoder<Output>),
     Zstd(zstd::stream::zio::Writer<Output, ZstdEncoder>),
@@ -217,7 +217,7 @@ impl Compressor {
             Codec::Gzip => {
                 let level = compression.level.and_then(|level| u32::try_from(level).ok()).filter(|level| *level <= 9);
                 let level = level.map_or_else(flate2::Compression::default, flate2::Compression::new);
-                Encoder::Gzip(flate2::write::GzEncoder::new(output, level))
+                Encoder::Gzip(Box::new(flate2::write::GzEncoder::new(output, level)))
             }
             Codec::Snappy => Encoder::Snappy(Box::new(snappy::Writer::new(output).map_err(corrupt)?)),
             // Kafka's reader takes independent blocks only, and allocates by the block size.

@@ -7,7 +7,7 @@ use corelane_tidy::{dependencies, root};
 /// The crates that `core` may depend on, itself included. A commit that adds one must say why it does no I/O, reads no
 /// clock and starts no thread.
 const CORE_MAY_USE: &[&str] = &[
-    "adler2",
+    "adler32furious",
     "aes",
     "arrayvec",
     "base64",
@@ -50,7 +50,6 @@ const CORE_MAY_USE: &[&str] = &[
     "lz4_flex",
     "lz4-sys",
     "memchr",
-    "miniz_oxide",
     "rc2",
     "regex",
     "regex-automata",
@@ -58,8 +57,8 @@ const CORE_MAY_USE: &[&str] = &[
     "ring",
     "serde_core",
     "serde_json",
-    "simd-adler32",
     "siphasher",
+    "sirocco",
     "snap",
     "spin",
     "thiserror",
