@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use crate::base::{Offset, ProducerEpoch, ProducerId, Timestamp};
+use crate::log::compaction::key_map::HashedRecord;
 use crate::log::compaction::transactions::Transactions;
 use crate::log::compaction::{Expiry, KeyMap};
 use crate::record::builder::{RecordDeltas, put_record_start};
@@ -70,11 +71,11 @@ impl Filter {
         let is_expired = horizon.is_some_and(|horizon| self.expiry.covers(header.last_offset(), horizon));
         let goes = is_spent && (!is_control || is_expired);
         let damaged = |error| CleaningError::of_payload(header.base_offset(), error);
-        let stays = |record: &KeyedRecord<'_>| is_control || self.is_current(header, record, is_expired);
+        let stays = |record: &HashedRecord| is_control || self.is_current(header, record, is_expired);
         let opened = if goes { None } else { Some(Opened::new(batch).map_err(|error| damaged(error.into()))?) };
         let left = match &opened {
             None => Left::default(),
-            Some(opened) => Left::count(opened, header.record_count(), stays).map_err(damaged)?,
+            Some(opened) => Left::count(&self.map, opened, header.record_count(), stays).map_err(damaged)?,
         };
         let Some(opened) = opened.filter(|_| left.records > 0) else {
             // The last batch of the pass stays, even if empty. No record may follow for a long time, and a consumer
@@ -91,10 +92,11 @@ impl Filter {
         if new_horizon.is_none() && left.records == header.record_count() {
             return Ok(Kept::Whole);
         }
+        let stays = |record: &KeyedRecord<'_>| stays(&self.map.hashed(record));
         rebuild(header, &opened, stays, left.records, new_horizon).map(Kept::Less).map_err(damaged)
     }
 
-    fn is_current(&self, header: &BatchHeader, record: &KeyedRecord<'_>, is_expired: bool) -> bool {
+    fn is_current(&self, header: &BatchHeader, record: &HashedRecord, is_expired: bool) -> bool {
         let offset = header.base_offset().plus(record.offset_delta.into());
         if offset >= self.map.end() {
             return true;
@@ -123,12 +125,17 @@ struct Left {
 }
 
 impl Left {
-    fn count(opened: &Opened<'_>, count: i32, stays: impl Fn(&KeyedRecord<'_>) -> bool) -> Result<Self, PayloadError> {
+    fn count(
+        map: &KeyMap,
+        opened: &Opened<'_>,
+        count: i32,
+        stays: impl Fn(&HashedRecord) -> bool,
+    ) -> Result<Self, PayloadError> {
         let mut left = Self::default();
         let mut records = opened.records(count)?;
-        while let Some(record) = records.next_keyed() {
-            let record = record?;
-            if stays(&record) {
+        let mut group = Vec::new();
+        while map.read_group(&mut records, &mut group)? {
+            for record in group.iter().filter(|record| stays(record)) {
                 left.records = left.records.saturating_add(1);
                 left.has_tombstones |= !record.has_value;
             }

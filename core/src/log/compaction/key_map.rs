@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::hash::Hasher;
 
 use crate::base::Offset;
+use crate::record::{KeyedRecord, PayloadError, RecordStream};
 
 /// A key's 128-bit hash, and the complement of its offset. Colliding keys would count as one, but an attacker needs the
 /// random seed to construct them.
@@ -14,6 +15,19 @@ type Slot = [u64; 3];
 
 const FREE: Slot = [0; 3];
 const LOOKUPS_PER_PAUSE: u8 = 64;
+/// The records whose slots are fetched from memory together.
+const GROUP_RECORDS: usize = 32;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct KeyHash([u64; 2]);
+
+/// All that a cleaning needs of a record to decide on it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct HashedRecord {
+    pub(super) offset_delta: i32,
+    pub(super) key: Option<KeyHash>,
+    pub(super) has_value: bool,
+}
 
 /// Maps keys to their last offsets, within a memory limit.
 #[derive(Debug)]
@@ -85,9 +99,8 @@ impl KeyMap {
 
     /// Records that `key` was written at `offset`, which must exceed all earlier offsets. Returns `false` if the map is
     /// full.
-    pub(super) fn insert(&mut self, key: &[u8], offset: Offset) -> bool {
-        let (high, low) = self.hash(key);
-        let at = self.find(high, low);
+    pub(super) fn insert(&mut self, key: KeyHash, offset: Offset) -> bool {
+        let (at, KeyHash([high, low])) = (self.find(key), key);
         let Some(slot) = self.slots.get_mut(at) else { return false };
         if *slot == FREE {
             if self.keys >= self.keys_max {
@@ -100,31 +113,57 @@ impl KeyMap {
     }
 
     /// Where `key` was written last, if it was.
-    #[must_use]
-    pub fn get(&self, key: &[u8]) -> Option<Offset> {
-        let (high, low) = self.hash(key);
-        let [.., complement] = self.slots.get(self.find(high, low)).filter(|slot| **slot != FREE)?;
+    pub(super) fn get(&self, key: KeyHash) -> Option<Offset> {
+        let [.., complement] = self.slots.get(self.find(key)).filter(|slot| **slot != FREE)?;
         Some(Offset(!complement.cast_signed()))
     }
 
-    fn hash(&self, key: &[u8]) -> (u64, u64) {
+    /// Reads the next few records into `group`, and brings their slots into the cache. Returns whether there were any.
+    /// A large map misses the cache for nearly every key, and the processor can wait for many such loads at once.
+    pub(super) fn read_group(
+        &self,
+        records: &mut RecordStream<'_>,
+        group: &mut Vec<HashedRecord>,
+    ) -> Result<bool, PayloadError> {
+        group.clear();
+        while group.len() < GROUP_RECORDS
+            && let Some(record) = records.next_keyed()
+        {
+            group.push(self.hashed(&record?));
+        }
+        // A search often goes on into the next cache line.
+        let starts = group.iter().filter_map(|record| record.key).map(|key| self.first_slot(key));
+        let slots = starts.flat_map(|at| [at, at.saturating_add(3)]).filter_map(|at| self.slots.get(at));
+        std::hint::black_box(slots.fold(0, |sum, [high, ..]| sum ^ high));
+        Ok(!group.is_empty())
+    }
+
+    pub(super) fn hashed(&self, record: &KeyedRecord<'_>) -> HashedRecord {
+        let KeyedRecord { offset_delta, key, has_value, .. } = *record;
+        HashedRecord { offset_delta, key: key.map(|key| self.hash(key)), has_value }
+    }
+
+    fn hash(&self, key: &[u8]) -> KeyHash {
         let mut hasher = SipHasher13::new_with_keys(self.seed.0, self.seed.1);
         hasher.write(key);
         let hash = hasher.finish128();
-        (hash.h1, hash.h2)
+        KeyHash([hash.h1, hash.h2])
+    }
+
+    /// The upper half of the product: slots are used evenly, however many there are.
+    fn first_slot(&self, KeyHash([_, low]): KeyHash) -> usize {
+        usize::try_from((u128::from(low) * self.slots.len() as u128) >> 64).unwrap_or(0)
     }
 
     /// The slot that has the hash, or the free one where it goes.
-    fn find(&self, high: u64, low: u64) -> usize {
+    fn find(&self, key: KeyHash) -> usize {
         self.lookups.update(|lookups| lookups.wrapping_add(1));
         if self.lookups.get().is_multiple_of(LOOKUPS_PER_PAUSE) {
             (self.pause)();
         }
-        let count = self.slots.len();
-        // The upper half of the product: slots are used evenly, however many there are.
-        let first = usize::try_from((u128::from(low) * count as u128) >> 64).unwrap_or(0);
+        let (first, count) = (self.first_slot(key), self.slots.len());
         let from = (first..count).chain(0..first);
-        let is_it = |slot: &Slot| *slot == FREE || slot.starts_with(&[high, low]);
+        let is_it = |slot: &Slot| *slot == FREE || slot.starts_with(&key.0);
         from.into_iter().find(|at| self.slots.get(*at).is_some_and(is_it)).unwrap_or(count)
     }
 }
@@ -143,12 +182,12 @@ mod tests {
         let mut model = BTreeMap::new();
         for offset in 0..60_000 {
             let key = random.below(30_000).to_string();
-            assert!(map.insert(key.as_bytes(), Offset(offset)));
+            assert!(map.insert(map.hash(key.as_bytes()), Offset(offset)));
             model.insert(key, Offset(offset));
         }
         assert_eq!(map.len(), model.len());
-        assert!(model.iter().all(|(key, offset)| map.get(key.as_bytes()) == Some(*offset)));
-        assert_eq!(map.get(b"none"), None);
+        assert!(model.iter().all(|(key, offset)| map.get(map.hash(key.as_bytes())) == Some(*offset)));
+        assert_eq!(map.get(map.hash(b"none")), None);
     }
 
     #[test]
@@ -164,11 +203,12 @@ mod tests {
     fn a_full_map_takes_what_it_knows_and_nothing_new() {
         let mut map = KeyMap::new(KeyMap::SLOT_BYTES * 10, 0.9, (1, 2));
         for key in 0..9_u8 {
-            assert!(map.insert(&[key], Offset(key.into())));
+            assert!(map.insert(map.hash(&[key]), Offset(key.into())));
         }
-        assert!(!map.insert(b"another", Offset(9)));
-        assert!(map.insert(&[3], Offset(10)));
-        assert_eq!((map.get(&[3]), map.get(b"another"), map.len()), (Some(Offset(10)), None, 9));
-        assert!(KeyMap::new(0, 0.9, (1, 2)).insert(b"one", Offset(0)), "a pass always comes forward");
+        assert!(!map.insert(map.hash(b"another"), Offset(9)));
+        assert!(map.insert(map.hash(&[3]), Offset(10)));
+        assert_eq!((map.get(map.hash(&[3])), map.get(map.hash(b"another")), map.len()), (Some(Offset(10)), None, 9));
+        let mut map = KeyMap::new(0, 0.9, (1, 2));
+        assert!(map.insert(map.hash(b"one"), Offset(0)), "a pass always comes forward");
     }
 }

@@ -104,15 +104,18 @@ impl KeyWalk {
         if !header.attributes().is_control() && !is_spent {
             let base = header.base_offset();
             let mut records = RecordStream::new(batch).map_err(|error| CleaningError::Payload(base, error))?;
-            while let Some(record) = records.next_keyed() {
-                let record = record.map_err(|error| CleaningError::of_payload(base, error))?;
-                let offset = base.plus(record.offset_delta.into());
-                let Some(key) = record.key.filter(|_| offset >= self.from) else { continue };
-                if !self.map.insert(key, offset) {
-                    // The map covers this batch only up to here. Its remaining records are kept.
-                    self.map.set_end(offset);
-                    self.is_full = true;
-                    return Ok(false);
+            let damaged = |error| CleaningError::of_payload(base, error);
+            let mut group = Vec::new();
+            while self.map.read_group(&mut records, &mut group).map_err(damaged)? {
+                for record in &group {
+                    let offset = base.plus(record.offset_delta.into());
+                    let Some(key) = record.key.filter(|_| offset >= self.from) else { continue };
+                    if !self.map.insert(key, offset) {
+                        // The map covers this batch only up to here. Its remaining records are kept.
+                        self.map.set_end(offset);
+                        self.is_full = true;
+                        return Ok(false);
+                    }
                 }
             }
         }
