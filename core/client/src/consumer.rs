@@ -80,6 +80,8 @@ pub struct Consumer {
     /// The metadata's change count at the last `advance`.
     metadata_changes: u64,
     fetched: VecDeque<FetchedBatch>,
+    /// When the last of them arrived.
+    fetched_at: Monotonic,
     errors: VecDeque<(Arc<str>, PartitionIndex, ConsumerError)>,
     /// Unavailable partitions that the caller has not polled yet.
     unavailable: BTreeMap<PartitionKey, ErrorCode>,
@@ -100,6 +102,7 @@ impl Consumer {
             backing_off: BTreeSet::new(),
             metadata_changes: 0,
             fetched: VecDeque::new(),
+            fetched_at: Monotonic(0),
             errors: VecDeque::new(),
             unavailable: BTreeMap::new(),
             moved: BTreeMap::new(),
@@ -351,9 +354,11 @@ impl Consumer {
     }
 
     fn fetch(&mut self, now: Monotonic, client: &mut Client, node: NodeId) {
+        // This request leaves out the partitions with undelivered batches, and holds up their next one. So it waits
+        // only as long as the caller has left those lying.
+        let lying_ms = self.fetched.back().and_then(|_| i32::try_from(now.since_ns(self.fetched_at) / 1_000_000).ok());
         let mut request = FetchRequest {
-            // This request leaves out the partitions with undelivered batches, and must not hold up their next one.
-            max_wait_ms: if self.fetched.is_empty() { self.options.wait_ms_max } else { 0 },
+            max_wait_ms: lying_ms.unwrap_or(i32::MAX).min(self.options.wait_ms_max),
             min_bytes: self.options.bytes_min,
             max_bytes: self.options.bytes_max,
             isolation_level: self.isolation_number(),
@@ -470,6 +475,9 @@ impl Consumer {
         for (key, part) in news {
             self.handle_partition(now, client, &key, part);
             self.due.insert(key);
+        }
+        if self.fetched.len() > earlier {
+            self.fetched_at = now;
         }
         let batches = || self.fetched.iter().skip(earlier);
         self.metrics.bytes.record(batches().map(|each| each.records_bytes() as f64).sum());

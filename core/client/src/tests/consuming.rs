@@ -186,7 +186,8 @@ fn a_partition_at_its_end_does_not_hold_up_one_with_records() {
     let mut consumer = Consumer::new(options);
     consumer.assign(TOPIC, PartitionIndex(0), StartOffset::Earliest);
     consumer.assign(TOPIC, PartitionIndex(1), StartOffset::Latest);
-    let mut last_wait = |consumer: &mut Consumer| {
+    let mut last_wait = |consumer: &mut Consumer, after_ms| {
+        world.now = world.now.plus_ms(after_ms);
         for _ in 0..10 {
             consumer.advance(world.now, &mut world.client);
             for (id, result) in world.exchange() {
@@ -195,7 +196,8 @@ fn a_partition_at_its_end_does_not_hold_up_one_with_records() {
         }
         world.broker.fetch_waits.pop()
     };
-    assert_eq!(last_wait(&mut consumer), Some(0));
+    assert_eq!(last_wait(&mut consumer, 0), Some(0));
+    assert_eq!(last_wait(&mut consumer, 40), Some(40), "a caller that pauses causes no busy loop");
     assert_eq!(std::iter::from_fn(|| consumer.poll_batch()).count(), 10);
-    assert_eq!(last_wait(&mut consumer), Some(wait_ms));
+    assert_eq!(last_wait(&mut consumer, 0), Some(wait_ms));
 }
