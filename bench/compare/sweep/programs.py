@@ -121,5 +121,5 @@ def paths(size: str) -> dict[str, Path]:
         "consume": Path(partial(consume, LINES[size]), TIME, is_once=True),
         "register-schema": web(partial(registry, fields, "register"), floor=partial(registry, fields, "nothing")),
         "look-up-schema": web(partial(registry, fields, "lookup"), floor=partial(registry, fields, "nothing")),
-        "search": web(partial(search, steps, False), floor=partial(search, steps, True)),
+        "search": web(partial(search, steps, False), is_once=True, floor=partial(search, steps, True)),
     }
