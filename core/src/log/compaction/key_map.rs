@@ -100,7 +100,8 @@ impl KeyMap {
     /// Records that `key` was written at `offset`, which must exceed all earlier offsets. Returns `false` if the map is
     /// full.
     pub(super) fn insert(&mut self, key: KeyHash, offset: Offset) -> bool {
-        let (at, KeyHash([high, low])) = (self.find(key), key);
+        let KeyHash([high, low]) = key;
+        let at = self.find(key);
         let Some(slot) = self.slots.get_mut(at) else { return false };
         if *slot == FREE {
             if self.keys >= self.keys_max {
@@ -161,7 +162,8 @@ impl KeyMap {
         if self.lookups.get().is_multiple_of(LOOKUPS_PER_PAUSE) {
             (self.pause)();
         }
-        let (first, count) = (self.first_slot(key), self.slots.len());
+        let count = self.slots.len();
+        let first = self.first_slot(key);
         let from = (first..count).chain(0..first);
         let is_it = |slot: &Slot| *slot == FREE || slot.starts_with(&key.0);
         from.into_iter().find(|at| self.slots.get(*at).is_some_and(is_it)).unwrap_or(count)
