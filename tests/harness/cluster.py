@@ -348,7 +348,15 @@ class Cluster:
             "assignments": [{"index": index, "broker_ids": list(each)} for index, each in enumerate(assignment)],
             "configs": [{"name": key.replace("_", "."), "value": str(value)} for key, value in configs.items()],
         }
-        created = self.change("CreateTopics", 7, topics=[topic]).topics[0]
+
+        def create() -> SimpleNamespace:
+            answer: SimpleNamespace = self.change("CreateTopics", 7, topics=[topic]).topics[0]
+            # A broker that lacks the processor for a second is fenced until its next heartbeat.
+            if "are fenced" in (answer.error_message or ""):
+                raise NotYet(answer.error_message)
+            return answer
+
+        created = until(f"a replica of each partition of {name} is unfenced", create)
         assert created.error == 0, f"create {name}: error {created.error} {created.error_message}"
         for index, replicas in enumerate(assignment):
             running = [number for number in replicas if self.brokers[number].is_alive()]
