@@ -1,6 +1,7 @@
 //! Verifies the batches of a segment that passes by in pieces, in constant memory.
 
 use corelane_core::base::Offset;
+use corelane_core::record::continued_checksum;
 use corelane_core::record::header::{CHECKSUM_START, LENGTH_PREFIX_BYTES, MAGIC_AT};
 use corelane_core::remote::store::SegmentOffsets;
 
@@ -126,7 +127,7 @@ impl Rest {
     fn add(&mut self, bytes: &[u8]) -> u32 {
         match &mut self.sum {
             Sum::Batch(sum) => {
-                *sum = crc32c::crc32c_append(*sum, bytes);
+                *sum = continued_checksum(*sum, bytes);
                 *sum
             }
             Sum::Message(sum) => {

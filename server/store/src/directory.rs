@@ -18,6 +18,7 @@ use bytes::Bytes;
 use corelane_core::limits::{
     STORE_PART_BYTES, STORE_SILENCE_MS_MAX, STORE_STEP_BYTES, STORE_SYNC_MS_MAX, STORE_THREADS_MAX, STORE_UPLOADS_MAX,
 };
+use corelane_core::record::continued_checksum;
 use corelane_core::remote::objects::is_topic_folder;
 use corelane_core::remote::store::{StoreError, StoreFault};
 use rustix::buffer::spare_capacity;
@@ -251,7 +252,7 @@ impl Staged<'_> {
             self.unsynced_bytes = 0;
         }
         self.unsynced_bytes += bytes.len();
-        self.checksum = crc32c::crc32c_append(self.checksum, bytes);
+        self.checksum = continued_checksum(self.checksum, bytes);
         self.file.write_all(bytes).map_err(|error| self.failed(&error))
     }
 
@@ -275,7 +276,7 @@ impl Staged<'_> {
             progress.step().map_err(io::Error::other)?;
             let step = &mut buffer[..(bytes - position).min(STORE_STEP_BYTES as u64) as usize];
             self.file.read_exact_at(step, position)?;
-            checksum = crc32c::crc32c_append(checksum, step);
+            checksum = continued_checksum(checksum, step);
             if position.is_multiple_of(STORE_PART_BYTES as u64) {
                 let _ = fadvise(&self.file, 0, NonZeroU64::new(position), Advice::DontNeed);
             }
