@@ -3,6 +3,7 @@
 //! Pure and deterministic. Nothing here does I/O, reads a clock, starts a thread or draws a random number; time and
 //! random bits come in as arguments. Dependencies point one way: this crate decides, and the server performs.
 
+pub mod ascii;
 pub mod compact;
 pub mod config;
 pub mod failover;

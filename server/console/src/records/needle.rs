@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::ops::Range;
 
+use corelane_core::ascii;
 use corelane_core::compact::CompactSort;
 use memchr::memmem::Finder;
 
@@ -91,7 +92,7 @@ impl Needle {
 
     /// The bytes in lower case, if only ASCII letters need to change.
     fn lowered_in_place(&self, bytes: &[u8]) -> Option<Vec<u8>> {
-        (self.is_ascii || bytes.is_ascii()).then(|| bytes.to_ascii_lowercase())
+        (self.is_ascii || bytes.is_ascii()).then(|| ascii::to_lowercase(bytes))
     }
 
     /// The JSON at the end of the bytes, if its spelling could hide a match. This keeps most searches fast.
