@@ -10,6 +10,9 @@ pub const JOURNAL_DISK_PARTS: u64 = 16;
 pub const JOURNAL_FRAME_BYTES_MAX: usize = 1024 * 1024;
 /// A write of this size to one log skips the journal, so that its bytes are not written twice.
 pub const JOURNAL_LARGE_WRITE_BYTES: usize = 64 * 1024;
+/// Large writes go through the page cache for this time after a read of their log. Its readers would else need the
+/// device for each of them.
+pub const JOURNAL_READER_MS_MAX: u64 = 10_000;
 /// The longest time between two checkpoints. Linux writes dirty pages back after the same time.
 pub const JOURNAL_CHECKPOINT_MS_MAX: u64 = 30_000;
 /// Logs that a checkpoint syncs at once. More would delay the journal's own writes.

@@ -1,6 +1,6 @@
 //! Which writes may become entries, and how long those are needed and valid.
 
-use corelane_core::limits::{JOURNAL_IDLE_MS_MAX, JOURNAL_LARGE_WRITE_BYTES};
+use corelane_core::limits::{JOURNAL_IDLE_MS_MAX, JOURNAL_LARGE_WRITE_BYTES, JOURNAL_READER_MS_MAX};
 use corelane_simulation::disk::FileFault;
 use corelane_simulation::plans::SMALL_JOURNAL;
 
@@ -93,6 +93,23 @@ fn a_log_that_changes_to_direct_writes_and_back() {
         node.produce(ORDERS, 3, SMALL_BYTES).await;
         assert_eq!(node.machine.journal_use().frames, frames, "the log has not changed to direct writes");
         node.journal(ORDERS, 3).await;
+    });
+}
+
+#[test]
+fn a_log_with_readers_keeps_its_large_writes_in_the_page_cache() {
+    survives(&[], async |node: &Node| {
+        // Direct writes leave zeros behind the last batch.
+        let ends_in_zeros = || node.machine.file(node.active_segment(ORDERS)).unwrap().ends_with(&[0; 4096]);
+        node.create_journaled(ORDERS, &[]).await;
+        node.produce(ORDERS, 8, JOURNAL_LARGE_WRITE_BYTES).await;
+        assert!(ends_in_zeros(), "without a reader");
+        node.check().await;
+        node.produce(ORDERS, 20, JOURNAL_LARGE_WRITE_BYTES).await;
+        assert!(!ends_in_zeros(), "with a reader");
+        node.executor.sleep_ms(JOURNAL_READER_MS_MAX).await;
+        node.produce(ORDERS, 8, JOURNAL_LARGE_WRITE_BYTES).await;
+        assert!(ends_in_zeros(), "the reader has gone");
     });
 }
 

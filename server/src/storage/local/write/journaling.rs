@@ -12,8 +12,8 @@ use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
-use corelane_core::base::{FilePosition, Offset};
-use corelane_core::limits::JOURNAL_LARGE_WRITE_BYTES;
+use corelane_core::base::{FilePosition, Monotonic, Offset};
+use corelane_core::limits::{JOURNAL_LARGE_WRITE_BYTES, JOURNAL_READER_MS_MAX};
 use corelane_core::log::journal::{Destination, Token};
 use corelane_core::partition::SyncTarget;
 use corelane_core::record::StampedBatch;
@@ -25,7 +25,7 @@ use crate::storage::state::State;
 use crate::sys::{OpenMode, Sys};
 use crate::task_sync::LocalBoxFuture;
 
-/// A large write adds this to the score of its log, and a small one takes 1 off.
+/// A large write to a log without readers adds this to its score, and any other write takes 1 off.
 const LARGE_WRITE_SCORE: u8 = 4;
 /// From this score on, and until it is 0 again, a log uses direct I/O. Switching between the two costs much more than
 /// one write.
@@ -43,6 +43,7 @@ pub(in crate::storage) struct Journaling {
     is_listed: Cell<bool>,
     score: Cell<u8>,
     prefers_direct_io: Cell<bool>,
+    has_readers_until: Cell<Monotonic>,
 }
 
 impl Journaling {
@@ -55,6 +56,7 @@ impl Journaling {
             is_listed: Cell::new(false),
             score: Cell::new(0),
             prefers_direct_io: Cell::new(false),
+            has_readers_until: Cell::new(Monotonic(0)),
         }
     }
 
@@ -74,9 +76,13 @@ impl Journaling {
         self.segment.set(None);
     }
 
-    fn note_size(&self, bytes: usize) {
+    pub(in crate::storage::local) fn note_read(&self, now: Monotonic) {
+        self.has_readers_until.set(now.plus_ms(JOURNAL_READER_MS_MAX));
+    }
+
+    fn note_write(&self, bytes: usize, now: Monotonic) {
         let score = match self.score.get() {
-            score if bytes < JOURNAL_LARGE_WRITE_BYTES => score.saturating_sub(1),
+            score if bytes < JOURNAL_LARGE_WRITE_BYTES || now < self.has_readers_until.get() => score.saturating_sub(1),
             score => (score + LARGE_WRITE_SCORE).min(DIRECT_IO_SCORE),
         };
         self.score.set(score);
@@ -107,7 +113,7 @@ impl<S: Sys> Writer<S> {
         if self.files.disk().journal.is_none() || !self.machine.borrow().settings().is_strict() {
             return false;
         }
-        self.journaling.note_size(bytes);
+        self.journaling.note_write(bytes, self.sys.recent());
         !self.journaling.prefers_direct_io.get()
     }
 
