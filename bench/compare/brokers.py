@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Self
 
@@ -37,6 +38,9 @@ KAFKA_TUNING = {
     "num.io.threads": 4,
     "group.coordinator.threads": 1,
     "add.partitions.to.txn.retry.backoff.ms": 2,
+    "socket.send.buffer.bytes": -1,
+    "socket.receive.buffer.bytes": -1,
+    "replica.socket.receive.buffer.bytes": -1,
 }
 JAVA_OPTIONS = (
     *JAVA_TUNING, "-XX:-UsePerfData", STEADY_COMPILERS, f"-Dlog4j2.configurationFile={KAFKA}/log4j2.properties",
@@ -199,6 +203,23 @@ class Cluster:
             os.kill(pid, signal.SIGCONT)
         yield
         self.freeze()
+
+    def write_out(self) -> None:
+        """Returns when the segments on the device have all records. A broker's own buffers count too."""
+
+        def is_complete(node: Member) -> bool:
+            with Connection(node.address, READY_SECONDS_MAX) as connection:
+                directories = connection.call("DescribeLogDirs", 4, topics=None).results
+            sizes = {f"{topic.name}-{partition.index}": partition.size
+                     for directory in directories for topic in directory.topics for partition in topic.partitions}
+            # Retention may delete a segment between the listing and its size, which `until` tries again.
+            return all(sum(path.stat().st_size for path in node.directory.glob(f"{name}/*.log")) >= size
+                       for name, size in sizes.items() if size)
+
+        os.sync()
+        for node in self.nodes:
+            until("the segments have all records", partial(is_complete, node))
+        os.sync()
 
     def settle(self) -> None:
         """Waits for the work that a load left behind."""

@@ -16,14 +16,15 @@ from harness.paths import REPOSITORY
 
 # Each is a module with a function `main(argv)`.
 COMMANDS = {
-    "table": "the README's table: equal work from Java's clients, in long rounds",
+    "table": "latency and CPU for equal work from Java's clients, in long rounds",
     "workloads": "CPU, memory, latency and capacity on the workloads of `corelane perf run` (the default)",
     "cost": "the CPU for identical requests",
     "throughput": "the highest throughput, a replay from the disk, and the work of the device",
     "sweep": "each feature on a small and a large input, with the worst gap first",
     "neighbours": "the latency of a small stream beside other work",
     "soak": "30 minutes of `keys`, while segments roll and retention deletes",
-    "publish": "writes the results of `table` and `neighbours` into the README and docs/benchmarks",
+    "perf-tests": "the highest throughput of kafka-producer-perf-test and kafka-consumer-perf-test",
+    "publish": "measures all figures of the README and docs/benchmarks, and writes them there",
     "start": "the time of a start, and of a recovery after kill -9",
     "cold": "latency beside a reader of old records",
     "catch-up": "the CPU for a reader that is behind in many partitions",
@@ -77,7 +78,7 @@ def main(argv: list[str]) -> int:
     binary = options.binary or options.load_binary
     if not binary:
         binary = REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target") / "release" / "corelane"
-        if command != "publish" and not {"-h", "--help", "--list", "--report"}.intersection(rest):
+        if not {"-h", "--help", "--list", "--report"}.intersection(rest):
             # Profilers name inlined functions only where there are line tables.
             os.environ["CARGO_PROFILE_RELEASE_DEBUG"] = "line-tables-only"
             os.environ["CARGO_PROFILE_RELEASE_STRIP"] = "none"

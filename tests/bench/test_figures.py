@@ -1,4 +1,4 @@
-"""The verdicts on the README's table. No broker runs."""
+"""The verdicts on the table of latencies. No broker runs."""
 
 import pytest
 

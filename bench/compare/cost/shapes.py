@@ -49,6 +49,7 @@ SHAPES = {
     "1-partition": replace(KEYS, partitions=1),
     "16KiB": MEDIUM,
     "16KiB-lz4": replace(MEDIUM, batch_records=40, codec=LZ4),
+    "16KiB-zstd": replace(MEDIUM, batch_records=40, codec=ZSTD),
     "1MB-zstd": replace(LARGE, codec=ZSTD),
     "16KiB-tls": replace(MEDIUM, has_tls=True),
     "1MB": LARGE,
@@ -56,6 +57,7 @@ SHAPES = {
     "keys-16-shards": replace(KEYS, shards=16),
     "keys-separate-16-shards": replace(KEYS, has_request_per_batch=True, shards=16),
     "keys-3-replicas": replace(KEYS, nodes=3),
+    "16KiB-3-replicas": replace(MEDIUM, nodes=3),
 }
 # The plain twin of each strict shape.
 TWINS = {

@@ -1,4 +1,4 @@
-"""Measures the README's table: Java's clients give each subject equal work. It needs root or an `rtprio`.
+"""Measures latency and CPU: Java's clients give each subject equal work. It needs root or an `rtprio`.
 
 The results are saved after each part. With the same --results, a later run measures the parts that are named,
 or else those that cannot be published yet. The exit status is 1 if a part of this run cannot be published.

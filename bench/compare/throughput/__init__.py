@@ -7,8 +7,10 @@ topics, and each record is read once by each reader.
 import argparse
 import multiprocessing
 import os
+import time
 from collections.abc import Callable
 from contextlib import ExitStack
+from dataclasses import replace
 from functools import partial
 from multiprocessing.connection import Connection
 
@@ -24,8 +26,8 @@ from results import Figures, Results, new_parser, turns
 from . import device
 from .rows import DEFAULT_ROWS, ROWS, Client, Row, at_the_end
 
-METHOD = {"seconds": 2, "lag_seconds": 10, "paced_seconds": 30, "warm_seconds": 30, "mb": 1000, "backlog_rate": 50}
-KAFKA_ROW_WARM_SECONDS = 6
+METHOD = {"seconds": 2, "lag_seconds": 10, "paced_seconds": 30, "warm_seconds": 90, "mb": 1000, "backlog_rate": 50}
+KAFKA_WARM_TURN_SECONDS = 10
 CORELANE_WARM_SECONDS = 1
 # With these, a broker frees pages as fast as it fills them, as it does after a day.
 RECYCLING_TOPIC = {"segment.bytes": 16 * MIB, "retention.bytes": 16 * MIB, "file.delete.delay.ms": 0}
@@ -33,6 +35,9 @@ RECYCLING_BROKER = {"log.retention.check.interval.ms": 50}
 WARM_MIB = 3072
 FULL_CORE = 0.95
 
+SUSTAINED = "MB/s, with the time to write them out"
+RECORDS = "records/s, with that time"
+PRODUCED = "produced, MB"
 BUSY = "the broker's core is busy, %"
 LOAD_IS_LIMIT = "the load's core was full"
 
@@ -46,7 +51,7 @@ def main(argv: list[str]) -> int:
     add("--seconds", type=duration, help="at the highest rate (default: %(default)s)")
     add("--lag-seconds", type=duration, help="of readers that lag (default: %(default)s)")
     add("--paced-seconds", type=duration, help="of a slow stream, or to build a backlog (default: %(default)s)")
-    add("--warm-seconds", type=duration, help="for a new Kafka (default: %(default)s)")
+    add("--warm-seconds", type=duration, help="the most for each row and node of Kafka (default: %(default)s)")
     add("--mb", type=brokers.positive, help="of a burst or a replay (default: %(default)s)")
     add("--backlog-rate", type=brokers.positive, help="in MB/s, on all replicas together (default: %(default)s)")
     parser.set_defaults(**METHOD)
@@ -75,7 +80,8 @@ def take_turns(name: str, options: argparse.Namespace, results: Results, kafkas:
     row = ROWS[name]
     with ExitStack() as stack:
         clusters = [
-            kafkas.get(subject.name) or stack.enter_context(Cluster(subject, row.shape.nodes, False, settings(options)))
+            kafkas.get(subject.name)
+            or stack.enter_context(Cluster(subject, row.shape.nodes, row.shape.has_tls, settings(options)))
             for subject in brokers.subjects(options)
         ]
         for cluster in clusters:
@@ -85,14 +91,16 @@ def take_turns(name: str, options: argparse.Namespace, results: Results, kafkas:
 
 
 def warm(cluster: Cluster, row: Row, options: argparse.Namespace) -> None:
-    seconds = options.warm_seconds
-    if not cluster.subject.is_kafka:
-        seconds = min(seconds, CORELANE_WARM_SECONDS)
-    elif cluster.is_warmed:
-        seconds = min(seconds, KAFKA_ROW_WARM_SECONDS)
-    with opened(cluster, f"warm.{os.urandom(4).hex()}", row.shape) as load, cluster.warming():
-        at_the_end(Client(cluster, load, argparse.Namespace(seconds=seconds)))
-    cluster.await_deletions()
+    """Kafka gets turns until its compilers rest."""
+    is_kafka = cluster.subject.is_kafka
+    deadline = time.monotonic() + options.warm_seconds * row.shape.nodes
+    seconds = min(options.warm_seconds, KAFKA_WARM_TURN_SECONDS if is_kafka else CORELANE_WARM_SECONDS)
+    short = argparse.Namespace(**vars(options) | {"seconds": seconds})
+    with cluster.warming():
+        while True:
+            _, notes = measure(cluster, f"warm.{os.urandom(4).hex()}", replace(row, run=at_the_end), short)
+            if watch.COMPILING not in notes or time.monotonic() >= deadline:
+                return
 
 
 def measure(cluster: Cluster, prefix: str, row: Row, options: argparse.Namespace) -> tuple[Figures, list[str]]:
@@ -112,9 +120,15 @@ def measure(cluster: Cluster, prefix: str, row: Row, options: argparse.Namespace
         before = probe()
         done = at_once([partial(run_client, row, Client(cluster, load, options)) for load in loads])
         used = {name: value - before[name] for name, value in probe().items()}
-        os.sync()
-        stored_bytes = sum(produced for _, produced in done) * row.shape.nodes
+        cluster.write_out()
+        seconds = time.time() - before["time"]
+        produced_bytes = sum(produced for _, produced in done)
+        stored_bytes = produced_bytes * row.shape.nodes
         figures = {name: sum(each[name] for each, _ in done) for name in done[0][0]}
+        if row.reads_at_the_end:
+            records = produced_bytes / loads[0].step_bytes * row.shape.partitions * row.shape.batch_records
+            figures |= {SUSTAINED: produced_bytes / 1e6 / seconds, RECORDS: records / seconds}
+        figures[PRODUCED] = produced_bytes / 1e6
         figures |= device.work(device_before, device.counts(cluster.directory), stored_bytes)
         if not recycles:
             figures |= device.space(cluster.directory, prefix, stored_bytes)

@@ -13,7 +13,7 @@ import machine
 import process
 from brokers import Cluster
 from cost.load import Link, Load
-from cost.shapes import KEYS, LARGE, MEDIUM, Shape
+from cost.shapes import KEYS, LARGE, MEDIUM, SHAPES, Shape
 from results import Figures
 
 from harness.connection import Connection
@@ -171,11 +171,13 @@ class Row:
         return self.run is at_the_end
 
 
+VARIANTS = ("keys-100B", "16KiB-tls", "16KiB-lz4", "16KiB-zstd", "keys-3-replicas", "16KiB-3-replicas")
 FIVE_READERS = replace(MEDIUM, readers=5)
 ROWS = {
     "1MB": Row(LARGE),
     "16KiB": Row(MEDIUM),
     "keys": Row(KEYS),
+    **{name: Row(SHAPES[name]) for name in VARIANTS},
     "replay": Row(MEDIUM, replay, clients=1),
     "5-readers": Row(FIVE_READERS),
     "5-lagging": Row(FIVE_READERS, lagging),
