@@ -86,6 +86,8 @@ class PowerLoad:
         for at, received in frames.items():
             for step, frame in enumerate(received):
                 self._note(requests[at][step], frame, correlation_id=step + 1)
+        # A log with a reader does not change to direct I/O. The last check of the segments covers this one.
+        self.recent.pop(("mixed", 0), None)
 
     def _leaders(self) -> dict[str, list[Partition]]:
         led: dict[str, list[Partition]] = defaultdict(list)
