@@ -106,6 +106,12 @@ def subjects(options: argparse.Namespace) -> list[Subject]:
     return chosen
 
 
+def kafka_tool(java_class: str) -> list[str]:
+    """tests/kafka/tool has only Java's first compiler, which would slow a long run down."""
+    return ["java", "-Xmx1G", "-XX:+UseSerialGC", f"-Dlog4j2.configurationFile={KAFKA}/log4j2.properties",
+            "-Dkafka.log.level=ERROR", "-cp", KAFKA_JARS, f"org.apache.kafka.tools.{java_class}"]
+
+
 def pin_load() -> None:
     """Moves this thread, and all that it starts, to the load's core."""
     if BROKER_CORE == LOAD_CORE:

@@ -17,8 +17,6 @@ import watch
 from brokers import Cluster
 from results import Figures, Results, new_parser, turns
 
-from harness.paths import KAFKA
-
 PARTITIONS = 16
 # A larger share of a core makes its program the limit.
 FULL_CORE = 0.9
@@ -27,9 +25,6 @@ RATE = "MB/s"
 BROKER_BUSY = "broker's core busy, %"
 CLIENT_BUSY = "tool's core busy, %"
 CLIENT_IS_LIMIT = "the tool's core was full"
-# tests/kafka/tool has only Java's first compiler, which would slow these down.
-JAVA = ("java", "-Xmx1G", "-XX:+UseSerialGC", f"-Dlog4j2.configurationFile={KAFKA}/log4j2.properties",
-        "-Dkafka.log.level=ERROR", "-cp", brokers.KAFKA_JARS)
 TOOLS = ("producer", "consumer")
 
 
@@ -71,7 +66,7 @@ def take_turns(name: str, options: argparse.Namespace, results: Results, kafkas:
 
 def measure(cluster: Cluster, load: Load) -> list[tuple[Figures, list[str]]]:
     def run(tool: str, *arguments: object) -> tuple[str, Figures, list[str]]:
-        line = [*JAVA, f"org.apache.kafka.tools.{tool}", "--bootstrap-server", cluster.address, "--topic", topic]
+        line = [*brokers.kafka_tool(tool), "--bootstrap-server", cluster.address, "--topic", topic]
         probe = watch.Probe(cluster.pids, [])
         before = probe()
         printed = subprocess.check_output([*line, "--num-records", *map(str, (load.records, *arguments))], text=True)

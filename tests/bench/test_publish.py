@@ -136,7 +136,7 @@ def test_the_pages_have_the_figures_and_rates_of_the_run(runs, run, measured):
 def test_the_headline_has_warm_pages_and_the_time_to_write_out(run, tmp_path):
     readme, page = run()
     assert "| batches of 1 MB | 400 MB/s | 100 MB/s | 4.0 |" in readme
-    assert " in a batch | 800 records/s | 200 records/s | 4.0 |" in readme
+    assert " 100 partitions | 800 records/s | 200 records/s | 4.0 |" in readme
     assert "| a replay from the disk | 1,200 MB/s | 300 MB/s | 4.0 |" in readme
     assert "|  | fresh | 200 (200 to 200) | 50 (50 to 50) | 4.0 |" in page
     assert "Kafka: 300 MB/s" in (tmp_path / publish.FOLDER / "throughput.svg").read_text()

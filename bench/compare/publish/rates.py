@@ -24,7 +24,7 @@ class Headline(NamedTuple):
 
 
 HEADLINES = {
-    "keys-100B": Headline("one record of 100 bytes in a batch", throughput.RECORDS, "records/s"),
+    "keys-100B": Headline("single records of 100 bytes, 100 partitions", throughput.RECORDS, "records/s"),
     "16KiB": Headline("batches of 16 KiB", throughput.SUSTAINED, "MB/s"),
     "1MB": Headline("batches of 1 MB", throughput.SUSTAINED, "MB/s"),
     "replay": Headline("a replay from the disk", rows.RATE, "MB/s"),
@@ -62,7 +62,7 @@ def ranges(warm: Results, fresh: Results) -> str:
     return str(paragraphs(
         f"{origin(warm)}\n[warm.json](warm.json) and [fresh.json](fresh.json) have every round.",
         markdown(lines),
-        f"The device itself gives {device} MB/s to one direct read of 4 MiB after the other.",
+        f"After Corelane's fresh `replay`, one direct read of 4 MiB at a time got {device} MB/s from the same files.",
         "\n".join(doubts),
     ))
 

@@ -9,13 +9,12 @@ from contextlib import closing, contextmanager
 from functools import partial
 from http.client import HTTPConnection
 
-from brokers import Cluster, Subject
+from brokers import Cluster, Subject, kafka_tool
 from cost.load import TIMEOUT_SECONDS, expect, opened
 from cost.shapes import Shape, text
 from search import Search
 
 from harness.broker import free_port
-from harness.paths import KAFKA
 from harness.session import Session
 from harness.web import avro
 
@@ -29,11 +28,12 @@ FIELDS = {"small": 3, "large": 400}
 SEARCHED_STEPS = {"small": 2, "large": 1500}
 SEARCHED = Shape(PARTITIONS, batch_records=40, record_bytes=420, readers=0)
 PASSWORD = "sweep"
+KAFKA_TOOLS = {"produce": "ConsoleProducer", "consume": "consumer.ConsoleConsumer"}
 
 
 def command(cluster: Cluster, name: str, topic: str) -> list[object]:
     """Each broker meets its own tool."""
-    program = [cluster.subject.binary, name] if cluster.subject.binary else [KAFKA / "tool", f"kafka-console-{name}r"]
+    program = [cluster.subject.binary, name] if cluster.subject.binary else kafka_tool(KAFKA_TOOLS[name])
     return [*program, "--bootstrap-server", cluster.address, "--topic", topic]
 
 

@@ -57,6 +57,7 @@ def main(argv: list[str]) -> int:
     parser.set_defaults(**METHOD)
     options = parser.parse_args(argv)
     results = Results.begin(options)
+    results.method["kafka_settings"] = brokers.KAFKA_TUNING
     brokers.pin_load()
     jobs = [schedule.Job([name], ROWS[name].shape.nodes, partial(take_turns, name, options, results))
             for name in options.rows]
@@ -78,10 +79,11 @@ def settings(options: argparse.Namespace) -> dict[str, object]:
 
 def take_turns(name: str, options: argparse.Namespace, results: Results, kafkas: dict[str, Cluster]) -> None:
     row = ROWS[name]
+    own_settings = {**settings(options), **row.corelane_settings}
     with ExitStack() as stack:
         clusters = [
             kafkas.get(subject.name)
-            or stack.enter_context(Cluster(subject, row.shape.nodes, row.shape.has_tls, settings(options)))
+            or stack.enter_context(Cluster(subject, row.shape.nodes, row.shape.has_tls, own_settings))
             for subject in brokers.subjects(options)
         ]
         for cluster in clusters:

@@ -1,4 +1,4 @@
-"""The device under the brokers' data: its work, its used space, and its own limit."""
+"""The device under the brokers' data: its work, its used space, and the rate of plain direct reads."""
 
 import mmap
 import os

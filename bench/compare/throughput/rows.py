@@ -5,8 +5,8 @@ import itertools
 import os
 import signal
 import time
-from collections.abc import Callable
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 import machine
@@ -164,6 +164,7 @@ class Row:
     run: Callable[[Client], Figures] = at_the_end
     # Each has its own topic. Four keep the broker busy while they check their responses.
     clients: int = CLIENTS
+    corelane_settings: Mapping[str, object] = field(default_factory=dict)
 
     @property
     def reads_at_the_end(self) -> bool:
@@ -178,7 +179,8 @@ ROWS = {
     "16KiB": Row(MEDIUM),
     "keys": Row(KEYS),
     **{name: Row(SHAPES[name]) for name in VARIANTS},
-    "replay": Row(MEDIUM, replay, clients=1),
+    # The tail buffers would still have the last quarter of the records.
+    "replay": Row(MEDIUM, replay, clients=1, corelane_settings={"corelane.write.behind.bytes": 0}),
     "5-readers": Row(FIVE_READERS),
     "5-lagging": Row(FIVE_READERS, lagging),
     "produce-consume": Row(MEDIUM, produce_then_consume),
