@@ -210,7 +210,6 @@ impl<S: Sys> Segments<S> {
             let behind_bytes = extent.visible_bytes.saturating_sub(first.position.0);
             self.note_reader(behind_bytes);
             self.note_read(from);
-            self.journaling.note_read(self.sys.recent());
             let cached = self.cached(extent.segment, &file, first.position, behind_bytes);
             // Only a log's first segment may begin within a batch.
             let lowest = if extent.segment > self.machine.borrow().local_start() { extent.segment } else { Offset(0) };

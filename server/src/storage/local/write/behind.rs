@@ -112,9 +112,10 @@ impl<S: Sys> LocalLog<S> {
         self.behind.member.borrow().as_ref().map(|member| member.buffered(segment, range)).unwrap_or_default()
     }
 
-    /// Notes a reader at `offset`, which may lag.
+    /// Notes a reader at `offset`. It may keep the log's writes in the page cache.
     pub(in crate::storage::local) fn note_read(&self, offset: Offset) {
         self.behind.activity.borrow_mut().note_read(offset, self.sys.recent());
+        self.journaling.note_read(self.sys.recent());
     }
 
     /// Waits until the active segment's file has everything that is written now.

@@ -76,7 +76,7 @@ impl Journaling {
         self.segment.set(None);
     }
 
-    pub(in crate::storage::local) fn note_read(&self, now: Monotonic) {
+    pub(super) fn note_read(&self, now: Monotonic) {
         self.has_readers_until.set(now.plus_ms(JOURNAL_READER_MS_MAX));
     }
 
