@@ -32,7 +32,9 @@ MANY_PARTITIONS = 3000
 
 # Shards, partitions, the producer's batch.size, and the broker's settings.
 LOADS: list[tuple[int, int, int, dict[str, object]]] = [
+    (1, 1, 16384, {}),
     (1, 64, 16384, {}),
+    (32, 64, 16384, {}),
     (64, 64, 16384, {}),
     (128, 64, 16384, {}),
     (2, 2, 16384, {}),

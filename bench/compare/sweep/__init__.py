@@ -14,7 +14,7 @@ from brokers import Cluster
 from cost import duration, matching
 from results import Figures, Results, markdown, new_parser, number, paragraphs, turns
 
-from . import coordinated, programs, records
+from . import coordinated, librdkafka, programs, records
 from .path import CPU, TIME, Path, Prepare
 
 METHOD = {"seconds": 0.5, "warm_seconds": 8}
@@ -31,7 +31,7 @@ FLOOR = "time of the floor's step, ms"
 NAMES = (f"sweep{index}" for index in itertools.count())
 PATHS = {
     f"{name}-{size}": path
-    for module in (records, coordinated, programs)
+    for module in (records, coordinated, programs, librdkafka)
     for size in ("small", "large")
     for name, path in module.paths(size).items()
 }

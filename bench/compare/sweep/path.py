@@ -24,5 +24,5 @@ class Path:
     nodes: int = 1
     # Makes the cluster, if the common one lacks something.
     cluster: Callable[[Subject], Cluster] | None = None
-    # Kafka has no such feature. This is the least work that gives the same result.
+    # The least work that gives the same result. It takes Kafka's place.
     floor: Prepare | None = None
