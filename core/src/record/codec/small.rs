@@ -3,7 +3,7 @@
 //! A streaming decoder allocates and clears its tables and window, which can cost more than a small payload does.
 //!
 //! This path refuses nothing. It takes only payloads for which the streaming decoder gives the same bytes, and leaves
-//! all others to that decoder. No decoder here has a window of its own, so no payload can refer to an earlier one.
+//! all others to that decoder. Each payload begins with an empty window, so none can refer to an earlier one.
 
 use std::cell::RefCell;
 

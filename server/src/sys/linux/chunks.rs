@@ -9,8 +9,8 @@ use std::{io, slice};
 use bytes::Bytes;
 use corelane_core::limits::BLOCK_BYTES;
 
-/// The memory that is touched between two pauses.
-const HUGE_PAGE_BYTES: usize = 2 << 20;
+/// The size of a huge page on x86-64, and the memory that is touched between two pauses.
+pub(super) const HUGE_PAGE_BYTES: usize = 2 << 20;
 
 /// A buffer that only grows, until it is [recycled](Self::recycle).
 pub(crate) struct Chunk(Arc<Filling>);
@@ -127,10 +127,8 @@ impl Mapping {
         let start = unsafe { libc::mmap(std::ptr::null_mut(), bytes, protection, flags, -1, 0) };
         let start = NonNull::new(start).filter(|start| start.as_ptr() != libc::MAP_FAILED);
         let start = start.ok_or_else(io::Error::last_os_error)?;
-        // Huge pages are cheaper to pin, and give the device fewer and larger requests.
-        // SAFETY: this is only advice for our own mapping.
-        unsafe { libc::madvise(start.as_ptr(), bytes, libc::MADV_HUGEPAGE) };
         let start = start.cast::<u8>();
+        advise_huge_pages(start.as_ptr(), bytes);
         for offset in (0..bytes).step_by(BLOCK_BYTES) {
             if offset.is_multiple_of(HUGE_PAGE_BYTES) {
                 pause();
@@ -140,6 +138,12 @@ impl Mapping {
         }
         Ok(Self { start, bytes })
     }
+}
+
+/// Huge pages are cheaper to pin, and give the device fewer and larger requests. `start` must begin a page.
+pub(super) fn advise_huge_pages(start: *mut u8, bytes: usize) {
+    // SAFETY: this advice changes no byte, whatever the addresses are.
+    unsafe { libc::madvise(start.cast(), bytes, libc::MADV_HUGEPAGE) };
 }
 
 impl Drop for Mapping {

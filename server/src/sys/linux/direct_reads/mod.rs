@@ -11,13 +11,14 @@
 //! | it is read | any part | the same; Linux first writes dirty pages back | all | the same |
 //! | it is loaded | whole blocks below the reader's final end | the same | all | readers get copies |
 //! | the log is truncated | unreachable, as the log opens its files anew | the good part | the good part | readers plan again |
-//! | it was sent, or is unused for [`CHUNK_UNUSED_MS_MAX`] | other bytes, or freed | the same | all | nobody |
+//! | it was sent, or is unused for [`CHUNK_UNUSED_MS_MAX`] | other bytes, or freed with the last chunk | the same | all | nobody |
 //!
 //! A socket gets a copy, because `sendfile` would leave it with pages that we reuse. No reader holds a chunk while it
 //! waits for its client. The page cache takes over where it does better: for a slow [`device`], for a file with several
 //! [`readers`], and while all chunks are in use. It also serves a file that is being written: a direct read holds the
 //! inode's lock, for which an append would make its whole shard wait.
 
+mod buffers;
 mod device;
 mod readers;
 
@@ -29,12 +30,13 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
-use bytes::{Buf, BytesMut};
+use bytes::BytesMut;
 use corelane_core::base::Monotonic;
 use corelane_core::limits::{
     BLOCK_BYTES, CHUNK_UNUSED_MS_MAX, DIRECT_READ_CHUNK_BYTES, DIRECT_READ_QUIET_MS_MIN, SEND_FILE_BYTES_MIN,
 };
 
+use self::buffers::{Buffer, Buffers};
 use self::device::Device;
 use self::readers::Access;
 pub(super) use self::readers::Readers;
@@ -52,12 +54,10 @@ pub(in crate::sys) struct DirectReads {
     state: RefCell<State>,
 }
 
-#[derive(Default)]
 struct State {
     /// Those of one file do not overlap.
     chunks: BTreeMap<ChunkKey, Chunk>,
-    /// Buffers of dropped chunks.
-    spare: Vec<BytesMut>,
+    buffers: Buffers,
     devices: BTreeMap<DeviceNumber, Device>,
     /// The readers that wait for a chunk.
     waiting: Vec<Waker>,
@@ -98,7 +98,10 @@ enum Content {
 
 impl DirectReads {
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self { chunks_max: bytes_max / DIRECT_READ_CHUNK_BYTES, state: RefCell::default() }
+        let chunks_max = bytes_max / DIRECT_READ_CHUNK_BYTES;
+        let buffers = Buffers::new(chunks_max);
+        let state = State { chunks: BTreeMap::new(), buffers, devices: BTreeMap::new(), waiting: Vec::new() };
+        Self { chunks_max, state: RefCell::new(state) }
     }
 
     /// Queues chunks for `range`, and for the reader's next ones. Returns a device for each [`load`] task that the
@@ -171,14 +174,21 @@ impl DirectReads {
         Some(taken)
     }
 
-    /// Frees the chunks of readers that have gone or stopped.
+    /// Drops the chunks of readers that have gone or stopped. The memory is freed with the last one.
     pub(in crate::sys) fn drop_unused(&self) {
         let now = clock::recent();
         let is_kept = |chunk: &Chunk| now < chunk.used_at.plus_ms(CHUNK_UNUSED_MS_MAX) && chunk.file.is_open();
         let mut state = self.state.borrow_mut();
-        state.chunks.retain(|_, chunk| is_kept(chunk) || matches!(chunk.content, Content::Loading));
-        state.spare.clear();
-        let State { chunks, devices, .. } = &mut *state;
+        let State { chunks, buffers, devices, .. } = &mut *state;
+        let is_unused = |chunk: &Chunk| !is_kept(chunk) && !matches!(chunk.content, Content::Loading);
+        for (_, chunk) in chunks.extract_if(.., |_, chunk| is_unused(chunk)) {
+            if let Content::Loaded(buffer) = chunk.content {
+                buffers.give_back(buffer);
+            }
+        }
+        if chunks.is_empty() {
+            buffers.free();
+        }
         devices.values_mut().for_each(|device| device.retain_queued(|key| chunks.contains_key(key)));
         drop(state);
         self.wake_readers();
@@ -259,7 +269,7 @@ impl State {
         let sent = self.chunks.iter().filter(|(_, chunk)| chunk.is_sent);
         let Some(key) = sent.min_by_key(|(_, chunk)| chunk.used_at).map(|(key, _)| *key) else { return false };
         if let Some(Chunk { content: Content::Loaded(buffer), .. }) = self.chunks.remove(&key) {
-            self.spare.push(buffer);
+            self.buffers.give_back(buffer);
         }
         true
     }
@@ -273,9 +283,7 @@ impl State {
                 && let Some(file) = chunk.file.upgrade()
             {
                 chunk.content = Content::Loading;
-                let mut buffer = self.spare.pop().unwrap_or_else(aligned_buffer);
-                buffer.clear();
-                return Some(Load { key, file, start: chunk.start, buffer });
+                return Some(Load { key, file, start: chunk.start, buffer: self.buffers.take() });
             }
         }
     }
@@ -302,7 +310,7 @@ struct Load {
     key: ChunkKey,
     file: File,
     start: u64,
-    buffer: BytesMut,
+    buffer: Buffer,
 }
 
 struct Loaded {
@@ -321,6 +329,10 @@ impl Load {
                 let direct = shard.work(Lane::Quick, move || original.open_direct_now()).await?;
                 file.readers().share_direct(direct)
             }
+        };
+        let buffer = match buffer {
+            Buffer::Reused(buffer) => buffer,
+            Buffer::New(buffer) => shard.work(Lane::Quick, move || buffers::touch(buffer)).await,
         };
         let len = (key.end - start) as usize;
         let buffer = shard.read_cold(direct.clone(), start, len, buffer).await?;
@@ -345,13 +357,4 @@ fn device_if_quiet(file: &File) -> Option<DeviceNumber> {
     let status = rustix::fs::fstat(file.as_std()).ok()?;
     let quiet_ms = clock::wall().0.saturating_sub(modified_at(&status).0);
     (quiet_ms >= DIRECT_READ_QUIET_MS_MIN).then_some(DeviceNumber(status.st_dev))
-}
-
-/// An empty buffer for a chunk, which begins at a block boundary in memory.
-fn aligned_buffer() -> BytesMut {
-    let mut buffer = BytesMut::with_capacity(DIRECT_READ_CHUNK_BYTES + BLOCK_BYTES);
-    let padding = buffer.as_ptr().align_offset(BLOCK_BYTES);
-    buffer.resize(padding, 0);
-    buffer.advance(padding);
-    buffer
 }
