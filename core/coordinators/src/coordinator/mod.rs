@@ -261,9 +261,7 @@ pub(crate) fn is_too_long(text: &str) -> bool {
 
 /// Encodes a key or a value. `prefix` is the type of a key or the version of a value.
 pub(crate) fn record_bytes<R: Record>(record: &R, prefix: i16, version: i16) -> Result<Bytes, EncodeError> {
-    /// Enough for most keys and values of committed offsets, of which one request may have thousands.
-    const USUAL_BYTES: usize = 64;
-    let mut writer = Writer::with_capacity(USUAL_BYTES);
+    let mut writer = Writer::new();
     writer.i16(prefix);
     record.encode(&mut writer, version)?;
     Ok(writer.into_bytes())
