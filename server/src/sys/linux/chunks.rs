@@ -9,8 +9,8 @@ use std::{io, slice};
 use bytes::Bytes;
 use corelane_core::limits::BLOCK_BYTES;
 
-/// The size of a huge page on x86-64, and the memory that is touched between two pauses.
-pub(super) const HUGE_PAGE_BYTES: usize = 2 << 20;
+/// The memory that is touched between two pauses.
+const HUGE_PAGE_BYTES: usize = 2 << 20;
 
 /// A buffer that only grows, until it is [recycled](Self::recycle).
 pub(crate) struct Chunk(Arc<Filling>);

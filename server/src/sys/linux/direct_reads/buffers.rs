@@ -2,9 +2,9 @@
 //! a read, and to copy from.
 
 use bytes::BytesMut;
-use corelane_core::limits::{BLOCK_BYTES, DIRECT_READ_CHUNK_BYTES};
+use corelane_core::limits::{DIRECT_READ_CHUNK_BYTES, PAGE_BYTES_MAX};
 
-use crate::sys::linux::chunks::{HUGE_PAGE_BYTES, advise_huge_pages};
+use crate::sys::linux::chunks::advise_huge_pages;
 
 /// The buffers are parts of one allocation, so its pages are freed only when this and all buffers are dropped.
 pub(super) struct Buffers {
@@ -54,10 +54,11 @@ pub(super) fn touch(mut buffer: BytesMut) -> BytesMut {
     buffer
 }
 
+/// The parts before the first and behind the last boundary of a huge page get small pages.
 fn allocate(bytes: usize) -> BytesMut {
-    const _: () = assert!(HUGE_PAGE_BYTES.is_multiple_of(BLOCK_BYTES));
-    let mut padded = BytesMut::with_capacity(bytes + HUGE_PAGE_BYTES);
-    let mut aligned = padded.split_off(padded.as_ptr().align_offset(HUGE_PAGE_BYTES));
+    const PAGE_BYTES: usize = PAGE_BYTES_MAX as usize;
+    let mut padded = BytesMut::with_capacity(bytes + PAGE_BYTES);
+    let mut aligned = padded.split_off(padded.as_ptr().align_offset(PAGE_BYTES));
     drop(aligned.split_off(bytes));
     advise_huge_pages(aligned.as_mut_ptr(), bytes);
     aligned
@@ -65,6 +66,8 @@ fn allocate(bytes: usize) -> BytesMut {
 
 #[cfg(test)]
 mod tests {
+    use corelane_core::limits::BLOCK_BYTES;
+
     use super::*;
 
     #[test]
