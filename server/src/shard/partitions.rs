@@ -320,6 +320,7 @@ impl<S: ShardSys> Partitions<S> {
             }
             code => AppendError::new(code, "the partition is not here"),
         })?;
+        log.prefetch();
         if !are_coordinators_relocated {
             trust_relocated(&log, batch);
         }

@@ -366,7 +366,8 @@ impl<S: ShardSys> Fetches<S> {
     }
 
     fn log_of(&self, row: &FeedRow<S>, partition: PartitionKey) -> LogOrError<S> {
-        let known = row.log.borrow().upgrade().filter(|log| log.key == partition && log.state() != State::Closed);
+        let known = row.log.borrow().upgrade().inspect(|log| log.prefetch());
+        let known = known.filter(|log| log.key == partition && log.state() != State::Closed);
         known.map_or_else(|| self.shard.partitions.served(partition), Ok)
     }
 

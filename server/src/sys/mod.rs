@@ -39,6 +39,7 @@ use corelane_core::security::kerberos::{Accepted, Initiator, KerberosError, Tick
 pub use corelane_gssapi::TicketCheck;
 
 pub(crate) use self::linux::chunks::{Chunk, WeakChunk};
+pub(crate) use self::linux::prefetch::prefetch;
 pub use self::scheduler::{Class, Flow};
 use self::scheduler::{Scheduler, Turn};
 

@@ -63,7 +63,7 @@ use crate::storage::disk::{Availability, CheckpointOffsets, DiskId, Reserve};
 use crate::storage::local::{LocalLog, SharedClock};
 use crate::storage::remote::RemoteReader;
 use crate::storage::state::{Machine, State};
-use crate::sys::Sys;
+use crate::sys::{Sys, prefetch};
 
 /// One partition's log on its owner shard.
 pub(crate) struct PartitionLog<S: Sys> {
@@ -132,6 +132,21 @@ pub(crate) type OnProgress<S> = Rc<dyn Fn(&PartitionLog<S>)>;
 impl<S: Sys> PartitionLog<S> {
     pub(crate) fn state(&self) -> State {
         self.state.get()
+    }
+
+    /// Loads the state that an append or a read needs. With many partitions it has left the processor's cache, and its
+    /// lines would miss one after the other.
+    pub(crate) fn prefetch(&self) {
+        prefetch(self);
+        prefetch(Rc::as_ptr(&self.state));
+        prefetch(Rc::as_ptr(&self.machine));
+        prefetch(Rc::as_ptr(&self.local));
+        self.queue.prefetch();
+        self.pending.prefetch();
+        self.watches.prefetch();
+        // Order: these two wait for lines from above.
+        prefetch(Rc::as_ptr(&self.local.files));
+        prefetch(self.machine.borrow().active());
     }
 
     /// The offsets, segments and producers of the log. The borrow must end before the task waits.

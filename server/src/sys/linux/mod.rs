@@ -20,6 +20,7 @@ pub(super) mod mailbox;
 mod page_cache;
 pub(super) mod panics;
 mod preallocation;
+pub(super) mod prefetch;
 mod preflight;
 mod resolver;
 pub(super) mod sending;

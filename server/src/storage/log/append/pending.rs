@@ -8,6 +8,7 @@ use corelane_core::record::AppendError;
 use super::queue::QueuedBatch;
 use super::results::ResultSlot;
 use super::{Acks, Appended};
+use crate::sys::prefetch;
 
 /// An append that is answered once everything below `end` is acknowledged.
 pub(in crate::storage) struct PendingAppend {
@@ -38,6 +39,10 @@ impl PendingAppends {
     /// Moves `appends` in here.
     pub(in crate::storage) fn add(&self, appends: &mut Vec<PendingAppend>) {
         self.0.borrow_mut().append(appends);
+    }
+
+    pub(in crate::storage::log) fn prefetch(&self) {
+        prefetch(self.0.borrow().as_ptr());
     }
 
     pub(in crate::storage) fn len(&self) -> usize {

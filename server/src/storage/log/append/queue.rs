@@ -13,6 +13,7 @@ use corelane_core::record::{AppendError, BatchHeader};
 
 use super::results::ResultSlot;
 use super::{Acks, Incoming};
+use crate::sys::prefetch;
 use crate::task_sync::Signal;
 
 /// A batch in the queue.
@@ -51,6 +52,10 @@ pub(in crate::storage) struct AppendQueue {
 impl AppendQueue {
     pub(in crate::storage) fn push(&self, queued: QueuedBatch) {
         self.batches.borrow_mut().push_back(queued);
+    }
+
+    pub(in crate::storage::log) fn prefetch(&self) {
+        prefetch(self.batches.borrow().as_slices().0.as_ptr());
     }
 
     pub(in crate::storage) fn pop(&self) -> Option<QueuedBatch> {

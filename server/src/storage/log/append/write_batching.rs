@@ -95,7 +95,8 @@ impl<S: Sys> WriteBatcher<S> {
         self.bytes.set(0);
         let mut logs = self.logs.take();
         let mut rest = logs.drain(..);
-        for log in rest.by_ref() {
+        while let Some(log) = rest.next() {
+            prefetch_first(rest.as_slice());
             log.write_deferred();
             if log.sys.is_budget_spent() {
                 break;
@@ -123,9 +124,18 @@ pub(crate) struct Unwritten<S: Sys> {
 impl<S: Sys> Unwritten<S> {
     /// The future must run to its end.
     pub(crate) async fn write(self) {
-        for log in &self.logs {
+        let mut rest = self.logs.iter();
+        while let Some(log) = rest.next() {
             log.sys.pace_small_step().await;
+            prefetch_first(rest.as_slice());
             log.write_deferred();
         }
+    }
+}
+
+/// The next log's state arrives while this one is written.
+fn prefetch_first<S: Sys>(logs: &[Rc<PartitionLog<S>>]) {
+    if let Some(log) = logs.first() {
+        log.prefetch();
     }
 }

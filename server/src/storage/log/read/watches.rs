@@ -12,7 +12,7 @@ use corelane_core::partition::Leadership;
 
 use crate::storage::log::PartitionLog;
 use crate::storage::state::State;
-use crate::sys::Sys;
+use crate::sys::{Sys, prefetch};
 
 /// A reader of one partition.
 pub(crate) trait Watcher {
@@ -92,6 +92,10 @@ pub(in crate::storage) struct Watches {
 }
 
 impl Watches {
+    pub(in crate::storage::log) fn prefetch(&self) {
+        prefetch(self.watchers[Interest::HighWatermark as usize].borrow().as_ptr());
+    }
+
     fn fire(&self, sys: &impl Sys, interest: Interest) {
         let list = &self.watchers[interest as usize];
         let mut fired = list.take();
