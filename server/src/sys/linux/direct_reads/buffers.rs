@@ -57,7 +57,9 @@ pub(super) fn touch(mut buffer: BytesMut) -> BytesMut {
 /// The parts before the first and behind the last boundary of a huge page get small pages.
 fn allocate(bytes: usize) -> BytesMut {
     const PAGE_BYTES: usize = PAGE_BYTES_MAX as usize;
-    let mut padded = BytesMut::with_capacity(bytes + PAGE_BYTES);
+    /// glibc may take a smaller allocation from its heap, and keep its pages for good (mallopt(3), `M_MMAP_THRESHOLD`).
+    const MAPPED_BYTES_MIN: usize = 32 << 20;
+    let mut padded = BytesMut::with_capacity(bytes.max(MAPPED_BYTES_MIN) + PAGE_BYTES);
     let mut aligned = padded.split_off(padded.as_ptr().align_offset(PAGE_BYTES));
     drop(aligned.split_off(bytes));
     advise_huge_pages(aligned.as_mut_ptr(), bytes);
