@@ -38,16 +38,19 @@ impl fmt::Display for WithRemedy<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(error) = self;
         let remedy = match error.kind() {
-            io::ErrorKind::StorageFull => "; make room on that file system, or name another directory with log.dirs",
-            io::ErrorKind::QuotaExceeded => "; raise the quota of this user, or name another directory with log.dirs",
-            io::ErrorKind::PermissionDenied => "; give this user the directory, or name another with log.dirs",
+            io::ErrorKind::StorageFull => "make room on that file system",
+            io::ErrorKind::QuotaExceeded => "raise the quota of this user",
+            io::ErrorKind::PermissionDenied => "give this user the directory",
             io::ErrorKind::ReadOnlyFilesystem => {
-                "; mount that file system for writing, or name another directory with log.dirs"
+                "mount that file system for writing. If an error has made it read-only, first copy the data directory, \
+                 whose newest records may be only in memory"
             }
-            _ if lacks_descriptors(error) => "; raise the limit: LimitNOFILE in systemd, `ulimit -Hn` in a shell",
-            _ => "",
+            _ if lacks_descriptors(error) => {
+                return write!(f, "{error}; raise the limit: LimitNOFILE in systemd, `ulimit -Hn` in a shell");
+            }
+            _ => return write!(f, "{error}"),
         };
-        write!(f, "{error}{remedy}")
+        write!(f, "{error}; {remedy}. A node that has no data yet can get another directory with log.dirs")
     }
 }
 

@@ -82,8 +82,8 @@ impl<'a, S: ShardSys> Search<'a, S> {
         match (copies.as_slice(), self.unreadable) {
             ([], Some(unreadable)) if !self.is_new(partition) => {
                 let refusal = format!(
-                    "the log may be in {}, which is offline; correct its error, or take it out of log.dirs, \
-                     and start the broker again",
+                    "the log may be in {}, which is offline; correct its error and start the broker again. \
+                     If you take it out of log.dirs instead, its partitions without another replica begin empty",
                     directories[unreadable].path.display()
                 );
                 (Some(unreadable), Some(refusal))

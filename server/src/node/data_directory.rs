@@ -245,6 +245,10 @@ async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<AcquiredD
     }
     let mount_id = sys.mount_id(root.to_owned()).await;
     let found = if clean.is_some() { PreviousRun::Stopped } else { run.previous(&shard.settings.boot_id, mount_id) };
+    if found == PreviousRun::OtherBoot && !has_failed_sync && !run.boot_id.is_empty() {
+        tracing::warn!(directory = %root.display(),
+            "the last run did not stop cleanly, and had another boot or mount; records that were not fsynced may be lost");
+    }
     let previous = replay_all(sys, root, &names, found).await.map_err(|error| broken(&error))?;
     if previous != found {
         run.boot_id.clear();

@@ -124,7 +124,8 @@ impl LogDirectory {
     pub(crate) fn take_offline(&self, error: &dyn fmt::Display) {
         self.shared.is_offline.store(true, Ordering::Relaxed);
         tracing::error!(path = %self.path.display(), %error,
-            "this data directory is offline; correct the error, or take it out of log.dirs, and start again");
+            "this data directory is offline; correct the error and start again. If you take it out of log.dirs instead, \
+             its partitions without another replica begin empty");
     }
 
     /// Tests the file system by opening a file. One that the kernel has shut down or made read-only still reports its

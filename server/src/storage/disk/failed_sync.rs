@@ -28,7 +28,8 @@ pub(in crate::storage) async fn note<S: Sys>(sys: &S, log_directory: &Path) {
     let path = log_directory.with_file_name(NAME);
     if let Err(error) = sys.open(path.clone(), OpenMode::Create).await {
         tracing::warn!(file = %path.display(), %error,
-            "the failure of the disk cannot be noted; mount its file system again or reboot before the next start");
+            "the failure of the disk cannot be noted; stop the broker and copy its data directory, whose newest records \
+             may be only in memory. Then mount its file system again or reboot before the next start");
     }
 }
 

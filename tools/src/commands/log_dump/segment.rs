@@ -212,7 +212,7 @@ pub(super) fn dump(path: &Path, base: Option<Offset>, options: &DumpOptions, jso
     }
     out.flush()?;
     damage.map_or(Ok(()), |failure| {
-        Err(failure.remedy("A start truncates what a crash has torn, and refuses a log with other corruption; look at a copy before you repair it."))
+        Err(failure.remedy("A start replays the journals, truncates what is still torn, and refuses a log with other corruption; look at a copy before you repair it."))
     })
 }
 

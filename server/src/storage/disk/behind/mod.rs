@@ -33,6 +33,7 @@ use corelane_core::log::write_behind::{LogActivity, PoolSize, Rounds, Shortfall,
 
 use self::journal::TailJournal;
 use self::member::{Member, OnFailure};
+use super::failed_sync::is_device_error;
 use super::floor::Floor;
 use crate::counters::WrittenBehind;
 use crate::error_hints::WithRemedy;
@@ -136,18 +137,25 @@ impl<S: Sys> WriteBehind<S> {
             }
             Err(error) => Err(error),
         };
-        if outcome.is_ok() {
-            self.last_pause_ms.set(0);
-        }
-        if let Err(error) = outcome
-            && self.retry_at.replace(Some(self.retry_time(&error, served_ns))).is_none()
-        {
-            let reason = WithRemedy(&error);
-            tracing::info!(target: OPERATIONS, directory = %self.root.display(), shard = self.sys.shard().0, %reason,
-                "busy logs use the page cache");
+        match outcome {
+            Ok(()) => self.last_pause_ms.set(0),
+            Err(error) => self.pause(&error, served_ns),
         }
         while self.remove().await.is_err() && !self.is_stopping.get() {
             self.sys.sleep_until(self.sys.now().plus_ms(RESUME_INTERVAL_MS)).await;
+        }
+    }
+
+    /// Leaves all logs to the page cache for a while.
+    fn pause(&self, error: &io::Error, served_ns: u64) {
+        let is_first = self.retry_at.replace(Some(self.retry_time(error, served_ns))).is_none();
+        let directory = self.root.display();
+        let shard = self.sys.shard().0;
+        let reason = WithRemedy(error);
+        if is_device_error(error) {
+            tracing::warn!(%directory, shard, %reason, "busy logs use the page cache; check the disk");
+        } else if is_first {
+            tracing::info!(target: OPERATIONS, %directory, shard, %reason, "busy logs use the page cache");
         }
     }
 
@@ -164,8 +172,10 @@ impl<S: Sys> WriteBehind<S> {
     async fn open(&self) -> io::Result<Rc<TailJournal<S>>> {
         let Self { sys, root, options, .. } = self;
         let free_bytes = sys.disk_space(root.clone()).await?.usable_bytes;
-        if self.floor.is_near() || options.size.bytes > free_bytes / JOURNAL_DISK_PARTS / u64::from(sys.shards()) {
-            return Err(io::Error::other("the disk has too little free space for a tail journal"));
+        let needed_bytes = options.size.bytes * JOURNAL_DISK_PARTS * u64::from(sys.shards());
+        if self.floor.is_near() || free_bytes < needed_bytes {
+            let needed_mib = needed_bytes.max(self.floor.bytes().saturating_mul(2)).div_ceil(1 << 20);
+            return Err(io::Error::other(format!("tail journals need {needed_mib} MiB of free disk space")));
         }
         self.may_have_files.set(true);
         let is_fast = files::create_guard(sys, root, self.id(), !options.is_forced).await?;

@@ -127,7 +127,9 @@ async fn replay<S: Sys>(sys: &S, root: &Path, path: &Path, kind: Kind) -> io::Re
     }
     let replayed = replayed.get();
     let obsolete = entries.len() - replayed;
-    tracing::info!(target: OPERATIONS, path = %path.display(), replayed, obsolete, "journal replayed");
+    if !file.is_empty() {
+        tracing::info!(target: OPERATIONS, path = %path.display(), replayed, obsolete, "journal replayed");
+    }
     Ok(file)
 }
 
