@@ -49,6 +49,8 @@ pub(in crate::storage) struct SegmentTail<S: Sys> {
     /// Pins before it hold up the ring.
     old_pins: Cell<Checkpoint>,
     appended_at: Cell<Monotonic>,
+    /// The stored bytes from here on may be only in the page cache, and their writeback was not started.
+    dirty_from: Cell<FilePosition>,
 
     stage: Cell<Stage>,
     work_added: Signal,
@@ -97,6 +99,7 @@ impl<S: Sys> SegmentTail<S> {
             due: Cell::new(end),
             wanted_space: Cell::new(end),
             old_pins: Cell::default(),
+            dirty_from: Cell::new(FilePosition(0)),
             stage: Cell::new(Stage::Open),
             work_added: Signal::default(),
             progress: Signal::default(),
@@ -267,6 +270,7 @@ impl<S: Sys> SegmentTail<S> {
                     this.stage.set(Stage::Failed(error.kind()));
                     (this.member.on_failure)(&error);
                     this.journal().fail(error);
+                    this.journal().room_made.raise();
                 }
             }
             this.progress.raise();
@@ -333,7 +337,10 @@ impl<S: Sys> SegmentTail<S> {
         let from = self.stored.get();
         let is_whole = from.0.is_multiple_of(self.chunk_bytes()) && to.0.is_multiple_of(self.chunk_bytes());
         let stored = if is_whole && journal.is_open() {
-            from.plus(self.write_direct(direct, to).await)
+            self.start_writeback();
+            let stored = from.plus(self.write_direct(direct, to).await);
+            self.dirty_from.set(stored);
+            stored
         } else {
             journal.sys.write_at(&self.log, from, self.slices(from, to)).await.map(|()| to)?
         };
@@ -345,6 +352,17 @@ impl<S: Sys> SegmentTail<S> {
         self.progress.raise();
         journal.note_stored();
         Ok(())
+    }
+
+    /// Dirty pages before a direct write are a hole on the device, and a loss of power takes all records behind it.
+    fn start_writeback(&self) {
+        let sys = &self.journal().sys;
+        let from = self.dirty_from.get();
+        if from < self.stored.get() {
+            let started = sys.writeback(&self.log, from, self.stored.get().0 - from.0);
+            // A device error shows at the next sync, which decides.
+            sys.spawn("writeback", async move { drop(started.await) });
+        }
     }
 
     /// Returns the number of bytes that were written. After a failure the journal is closed, so that the page cache
