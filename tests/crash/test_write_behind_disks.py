@@ -1,8 +1,11 @@
 """The disk of logs that are written behind fills up, or stops answering."""
 
+import os
+import shutil
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 
@@ -27,6 +30,8 @@ from start.test_log_directories import form
 
 DISK_BYTES = 320 << 20
 FLOOR = "corelane.log.dir.min.free.bytes"
+# The rest of a block, and the tree of extents.
+SPARE_BYTES_MAX = 16 << 10
 
 
 @pytest.fixture
@@ -81,6 +86,41 @@ def test_a_replay_needs_no_free_space(start_on, file_system):
     ledger.kill_ahead_of_segments(broker, disk.outside(broker.directory))
     disk.fill()
     ledger.assert_kept(broker.start())
+
+
+def test_a_copy_saves_the_records_of_a_file_system_that_an_error_made_read_only(start_on, tmp_path):
+    (broker, disk), ledger = start_on("ext4", NO_FLOOR), Ledger()
+    data = disk.outside(broker.directory)
+    subprocess.run([*disk.inside, "mount", "-o", "remount,errors=remount-ro", disk.mount_point], check=True)
+    number = data.stat().st_dev
+    device = Path(f"/sys/dev/block/{os.major(number)}:{os.minor(number)}").resolve().name
+    assert device.startswith("loop")
+    ledger.write_behind(broker)
+    Path(f"/sys/fs/ext4/{device}/trigger_fs_error").write_text("test")
+    write_until_refused(broker, ledger)
+    until("the broker gives the advice", lambda: "only in memory" in broker.log_path.read_text())
+    broker.kill()
+    broker.directory = shutil.copytree(data, tmp_path / "copy")
+    ledger.assert_kept(broker.start())
+
+
+@pytest.mark.parametrize("file_system", ["ext4", "xfs"])
+def test_a_disk_at_its_floor_gets_the_blocks_behind_the_logs_back(start_on, file_system):
+    (broker, disk), ledger = start_on(file_system, {FLOOR: 8 << 20}), Ledger()
+    data = disk.outside(broker.directory)
+
+    def spare_bytes():
+        return [512 * it.st_blocks - it.st_size for it in map(Path.stat, data.glob(f"{TOPIC}-?/*.log"))]
+
+    ledger.write_behind(broker, 16 * POOL_BYTES)
+    ledger.kill_ahead_of_segments(broker, data)
+    broker.start()
+    assert max(spare_bytes()) > SPARE_BYTES_MAX
+    disk.leave(4 << 20)
+    until("the reservations are released", lambda: max(spare_bytes()) <= SPARE_BYTES_MAX)
+    disk.free()
+    write_until_accepted(broker, ledger)
+    ledger.assert_kept(broker)
 
 
 @contextmanager

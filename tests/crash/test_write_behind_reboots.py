@@ -1,6 +1,8 @@
 """Logs that are written behind go through reboots and losses of power, and live on other file systems."""
 
+import re
 import subprocess
+from functools import partial
 
 import pytest
 
@@ -8,6 +10,7 @@ from crash.power import Rack
 from crash.write_behind import (
     KILLS_MAX,
     PARTITIONS,
+    POOL_BYTES,
     TOPIC,
     Ledger,
     direct_bytes,
@@ -19,6 +22,7 @@ from crash.write_behind import (
 )
 from harness.machine import SmallDisk
 from harness.topics import create_topic
+from harness.waiting import until
 from start.test_log_directories import corelane
 
 DISK_BYTES = 512 << 20
@@ -43,6 +47,25 @@ def test_a_kill_and_a_clean_reboot_lose_nothing(rack, full):
         machine.boot()
         assert ledger.lacking(machine.data)
         ledger.assert_kept(broker.start())
+    assert "records that were not fsynced may be lost" in broker.log_path.read_text()
+
+
+@pytest.mark.parametrize("rack", ["ext4"], indirect=True)
+def test_no_dirty_pages_stay_before_a_direct_write(rack):
+    """On the device they are a hole, and a loss of power would take all later records."""
+    [broker], [machine] = rack.nodes, rack.machines
+    # Its segments neither roll nor get an fsync. The first appends come before the journal is open.
+    rack.create_topic("long", 2)
+    Ledger("long", 2).write_behind(broker, POOL_BYTES)
+    for segment in machine.data.glob("long-?/*.log"):
+        # Linux by itself writes dirty pages after 30 s.
+        until("the segment's start is on the device", partial(begins_on_device, segment), 20)
+
+
+def begins_on_device(segment):
+    extents = subprocess.check_output(["filefrag", "-v", segment], text=True)
+    [first] = re.findall(r"(?m)^ *0: +0\.\..*", extents)
+    return "delalloc" not in first and "unwritten" not in first
 
 
 def test_a_loss_of_power_takes_only_the_ends_of_logs(rack, full):

@@ -36,6 +36,13 @@ impl<S: Sys> PartitionLog<S> {
         Appender { log: Rc::clone(self), writer }
     }
 
+    /// Takes the append lock if no batch is queued.
+    pub(in crate::storage) fn idle_appender(self: &Rc<Self>) -> Option<Appender<S>> {
+        let writer = self.local.idle_writer()?;
+        self.schedule_housekeeping();
+        Some(self.appender(writer))
+    }
+
     /// Takes both locks. It never waits for one while it holds the other, because that could deadlock.
     pub(in crate::storage) async fn exclusive(self: &Rc<Self>, backlog: Backlog) -> Exclusive<S> {
         loop {
@@ -43,9 +50,8 @@ impl<S: Sys> PartitionLog<S> {
                 self.local.appends_drained().await;
             }
             let maintenance = self.local.maintenance().await;
-            if let Some(writer) = self.local.idle_writer() {
-                self.schedule_housekeeping();
-                return Exclusive { appender: self.appender(writer), maintenance };
+            if let Some(appender) = self.idle_appender() {
+                return Exclusive { appender, maintenance };
             }
             drop(maintenance);
             if backlog == Backlog::Held {
@@ -67,6 +73,10 @@ impl<S: Sys> Appender<S> {
         Exclusive { maintenance: self.local.maintenance().await, appender: self }
     }
 
+    pub(in crate::storage) fn writer(&self) -> &Writer<S> {
+        &self.writer
+    }
+
     /// Handles the queued batches in a task of its own.
     pub(in crate::storage) fn resume(self) {
         self.sys.clone().spawn_as(Class::Light, "append", self.drain());
@@ -83,10 +93,6 @@ impl<S: Sys> Exclusive<S> {
     /// Releases the maintenance mutex.
     pub(in crate::storage) fn into_appender(self) -> Appender<S> {
         self.appender
-    }
-
-    pub(in crate::storage) fn writer(&self) -> &Writer<S> {
-        &self.appender.writer
     }
 
     /// Waits for running syncs, and holds back new ones. [`SoleWriter::freeze`] then locks out readers too.

@@ -29,12 +29,15 @@ pub(in crate::storage) struct Behind<S: Sys> {
     member: RefCell<Option<Rc<Member<S>>>>,
     /// The active segment may have had a tail, also in an earlier run.
     may_have_reserved: Cell<bool>,
+    /// The log's end when the blocks behind it were last released.
+    released_at: Cell<Option<Offset>>,
 }
 
 impl<S: Sys> Behind<S> {
     pub(in crate::storage::local) fn new(end: Offset, active_bytes: u64) -> Self {
         let activity = RefCell::new(LogActivity::new(end));
-        Self { activity, member: RefCell::default(), may_have_reserved: Cell::new(active_bytes > 0) }
+        let may_have_reserved = Cell::new(active_bytes > 0);
+        Self { activity, member: RefCell::default(), may_have_reserved, released_at: Cell::new(None) }
     }
 
     pub(super) fn tail(&self) -> Option<Rc<SegmentTail<S>>> {
@@ -83,6 +86,14 @@ impl<S: Sys> Writer<S> {
         }
     }
 
+    /// Releases the [spare blocks](LocalLog::may_have_spare_blocks). The file keeps its length and its bytes.
+    pub(in crate::storage) async fn release_spare_blocks(&self) -> io::Result<()> {
+        assert!(self.may_have_spare_blocks(), "nothing else writes to the file, and it ends with the log");
+        self.behind.released_at.set(Some(self.machine.borrow().written()));
+        let bytes = self.machine.borrow().written_bytes();
+        self.sys.truncate(&self.files.active_log(), bytes).await
+    }
+
     fn on_tail_failure(&self) -> OnFailure {
         let observer = self.observer.clone();
         Box::new(move |error| observer.upgrade().into_iter().for_each(|log| log.device_failed("write", error)))
@@ -110,6 +121,16 @@ impl<S: Sys> LocalLog<S> {
     /// The tail buffers that may have bytes of a segment's range.
     pub(in crate::storage::local) fn buffered(&self, segment: Offset, range: Range<FilePosition>) -> Buffered {
         self.behind.member.borrow().as_ref().map(|member| member.buffered(segment, range)).unwrap_or_default()
+    }
+
+    /// Whether an earlier tail may have left blocks behind the active segment's end. See [`Writer::end_tail`].
+    pub(in crate::storage) fn may_have_spare_blocks(&self) -> bool {
+        self.behind.may_have_reserved.get()
+            && self.behind.released_at.get() != Some(self.machine.borrow().written())
+            && self.state.get() == State::Serving
+            && self.behind.tail().is_none()
+            && !self.direct_io.is_open()
+            && !self.takes_reserve
     }
 
     /// Notes a reader at `offset`. It may keep the log's writes in the page cache.
