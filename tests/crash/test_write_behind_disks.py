@@ -105,8 +105,9 @@ def test_a_copy_saves_the_records_of_a_file_system_that_an_error_made_read_only(
 
 
 @pytest.mark.parametrize("file_system", ["ext4", "xfs"])
-def test_a_disk_at_its_floor_gets_the_blocks_behind_the_logs_back(start_on, file_system):
-    (broker, disk), ledger = start_on(file_system, {FLOOR: 8 << 20}), Ledger()
+@pytest.mark.parametrize("floor_bytes", [0, 8 << 20])
+def test_a_full_disk_gets_the_blocks_behind_the_logs_back(start_on, file_system, floor_bytes):
+    (broker, disk), ledger = start_on(file_system, {FLOOR: floor_bytes}), Ledger()
     data = disk.outside(broker.directory)
 
     def spare_bytes():
@@ -116,7 +117,7 @@ def test_a_disk_at_its_floor_gets_the_blocks_behind_the_logs_back(start_on, file
     ledger.kill_ahead_of_segments(broker, data)
     broker.start()
     assert max(spare_bytes()) > SPARE_BYTES_MAX
-    disk.leave(4 << 20)
+    disk.fill(floor_bytes // 2)
     until("the reservations are released", lambda: max(spare_bytes()) <= SPARE_BYTES_MAX)
     disk.free()
     write_until_accepted(broker, ledger)

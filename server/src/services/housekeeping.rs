@@ -79,7 +79,9 @@ async fn retain_log<S: ShardSys>(services: &Services<S>, log: &Rc<PartitionLog<S
     {
         tracing::warn!(partition = %log.name, %error, "old segments could not be deleted");
     }
-    retention::release_spare_blocks(log).await;
+    if log.local.is_near_floor() || services.shard.directories().get(log.disk()).is_some_and(|it| it.needs_room()) {
+        retention::release_spare_blocks(log).await;
+    }
     services.following.report_log_start(log);
     cut_records::expire(log).await;
 }

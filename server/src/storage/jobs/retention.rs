@@ -80,14 +80,15 @@ pub(crate) async fn apply<S: Sys>(log: &Rc<PartitionLog<S>>) -> io::Result<()> {
     maintenance.remove_segments_below(expired.log_start).await
 }
 
-/// Frees the space behind a log's end while its disk is near the floor. A log that is writing waits for the next call.
+/// Frees the space behind a log's end. A log that is writing waits for the next call.
 pub(crate) async fn release_spare_blocks<S: Sys>(log: &Rc<PartitionLog<S>>) {
-    if log.local.is_near_floor()
-        && log.local.may_have_spare_blocks()
+    if log.local.may_have_spare_blocks()
         && let Some(appender) = log.idle_appender()
     {
         if let Err(error) = appender.writer().release_spare_blocks().await {
             tracing::warn!(partition = %log.name, %error, "reserved disk space could not be released");
+            // XFS reports a failed writeback here. The sync then fences the log.
+            log.local.request_sync();
         }
         appender.resume();
     }

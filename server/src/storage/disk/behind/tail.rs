@@ -28,6 +28,7 @@ use corelane_core::record::StampedBatch;
 use super::buffered::ChunkPlace;
 use super::journal::TailJournal;
 use super::member::Member;
+use crate::storage::disk::failed_sync::is_device_error;
 use crate::sys::{Chunk, Class, OpenMode, Sys};
 use crate::task_sync::Signal;
 
@@ -299,6 +300,10 @@ impl<S: Sys> SegmentTail<S> {
         }
         if let Err(error) = sys.truncate(&direct, self.end.get().0).await {
             tracing::warn!(partition = %self.member.name, %error, "reserved disk space could not be released");
+            // XFS reports a failed writeback here.
+            if is_device_error(&error) {
+                sys.sync_data(&direct).await?;
+            }
         }
         Ok(())
     }

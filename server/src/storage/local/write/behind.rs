@@ -126,6 +126,7 @@ impl<S: Sys> LocalLog<S> {
     /// Whether an earlier tail may have left blocks behind the active segment's end. See [`Writer::end_tail`].
     pub(in crate::storage) fn may_have_spare_blocks(&self) -> bool {
         self.behind.may_have_reserved.get()
+            && self.files.disk().behind.is_some()
             && self.behind.released_at.get() != Some(self.machine.borrow().written())
             && self.state.get() == State::Serving
             && self.behind.tail().is_none()
