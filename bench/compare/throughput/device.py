@@ -3,6 +3,7 @@
 import mmap
 import os
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -48,7 +49,11 @@ def work(before: Counts | None, after: Counts | None, stored_bytes: int) -> Figu
 
 def space(directory: Path, prefix: str, stored_bytes: int) -> Figures:
     """Of the topics whose names begin with `prefix`."""
-    blocks = sum(path.stat().st_blocks for path in directory.glob(f"*/{prefix}.*/*"))
+    blocks = 0
+    for path in directory.glob(f"*/{prefix}.*/*"):
+        # A journal's token may go at any time.
+        with suppress(FileNotFoundError):
+            blocks += path.stat().st_blocks
     return {SPACE: blocks * SECTOR_BYTES / stored_bytes}
 
 
