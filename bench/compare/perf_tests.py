@@ -22,6 +22,7 @@ PARTITIONS = 16
 FULL_CORE = 0.9
 RECORDS = "records/s"
 RATE = "MB/s"
+REPORTED = "records/s by the tool"
 BROKER_BUSY = "broker's core busy, %"
 CLIENT_BUSY = "tool's core busy, %"
 CLIENT_IS_LIMIT = "the tool's core was full"
@@ -76,15 +77,16 @@ def measure(cluster: Cluster, load: Load) -> list[tuple[Figures, list[str]]]:
         notes = watch.doubts(shares) + [CLIENT_IS_LIMIT] * (shares["load_core"] > FULL_CORE)
         return printed.splitlines()[-1], busy, notes
 
-    def rates(seconds: float) -> Figures:
-        return {RECORDS: load.records / seconds, RATE: load.records * load.record_bytes / 1e6 / seconds}
+    def rates(tool_seconds: float, write_out_seconds: float = 0) -> Figures:
+        records = load.records / (tool_seconds + write_out_seconds)
+        return {RECORDS: records, RATE: records * load.record_bytes / 1e6, REPORTED: load.records / tool_seconds}
 
     with loads.topic(cluster, PARTITIONS) as topic, machine.warm_pages(load.records * (load.record_bytes + 20) >> 20):
         batches = ("--command-property", f"batch.size={load.batch_bytes}")
         sent, busy, notes = run("ProducerPerformance", "--record-size", load.record_bytes, "--throughput", -1, *batches)
         begun = time.monotonic()
         cluster.write_out()
-        produced = rates(producer_seconds(sent, load.records) + time.monotonic() - begun) | busy, notes
+        produced = rates(producer_seconds(sent, load.records), time.monotonic() - begun) | busy, notes
         read, busy, notes = run("ConsumerPerformance", "--group", os.urandom(4).hex())
         consumed = rates(consumer_seconds(read, load.records)) | busy, notes
     cluster.await_deletions()

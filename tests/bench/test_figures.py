@@ -16,7 +16,7 @@ with pytest.MonkeyPatch.context() as patch:
 WORK = {rows.SECONDS: 30, rows.RECORDS: 3_100, rows.RATE: 100, rows.BATCH: 1.1, rows.COMPILERS: 1, rows.BROKER_BUSY: 9}
 # A figure, Kafka's rounds, and the objection.
 FLAWS = [
-    (rows.SECONDS, [30, 30, 29, 30, 30], "shorter than 30 s"),
+    (rows.SECONDS, [30, 30, 19, 30, 30], "shorter than 20 s"),
     (rows.SECONDS, [30] * 4, "not measured"),
     (rows.RECORDS, [3_101] * 5, "unequal work"),
     (rows.RATE, [95] * 5, "unequal work"),

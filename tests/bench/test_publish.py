@@ -81,7 +81,7 @@ def made_up(name, value, figures, subjects=SUBJECTS):
 def runs():
     rates = (throughput.SUSTAINED, throughput.RECORDS, throughput.rows.RATE, throughput.rows.DEVICE_RATE,
              throughput.BUSY)
-    tools = (perf_tests.RECORDS, perf_tests.RATE, perf_tests.BROKER_BUSY, perf_tests.CLIENT_BUSY)
+    tools = (perf_tests.RECORDS, perf_tests.RATE, perf_tests.REPORTED, perf_tests.BROKER_BUSY, perf_tests.CLIENT_BUSY)
     return {
         "warm": made_up("warm", 400, rates),
         "fresh": made_up("fresh", 200, rates),

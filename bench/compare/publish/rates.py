@@ -68,12 +68,13 @@ def ranges(warm: Results, fresh: Results) -> str:
 
 
 def tools(run: Results) -> str:
-    figures = (perf_tests.RECORDS, perf_tests.RATE, perf_tests.BROKER_BUSY, perf_tests.CLIENT_BUSY)
-    lines = [["tool and record", "broker", *figures]]
+    ranged = (perf_tests.REPORTED, perf_tests.RECORDS, perf_tests.RATE)
+    shares = (perf_tests.BROKER_BUSY, perf_tests.CLIENT_BUSY)
+    lines = [["tool and record", "broker", *ranged, *shares]]
     for row in perf_tests.ROWS:
         for label, (subject, name) in zip((f"`{row}`", ""), SUBJECTS.items(), strict=True):
-            rates = [spread(run.rounds[row][figure][subject]) for figure in figures[:2]]
-            lines.append([label, name, *rates, *(f"{run.median(row, each, subject):.0f}" for each in figures[2:])])
+            rates = [spread(run.rounds[row][figure][subject]) for figure in ranged]
+            lines.append([label, name, *rates, *(f"{run.median(row, each, subject):.0f}" for each in shares)])
     source = f"{run.origin()} [perf-tests.json](perf-tests.json) has every round."
     return str(paragraphs(source, markdown(lines), "\n".join(run.grouped_doubts())))
 

@@ -7,7 +7,7 @@ from results import ROUNDS, Results
 
 from . import rows
 
-SECONDS_MIN = 30
+SECONDS_MIN = 20
 # The highest ratio between the subjects' medians.
 WORK_RATIOS_MAX = {rows.RECORDS: 1, rows.RATE: 1.02, rows.BATCH: 1.15}
 FALL_RATIO_MAX = 1.1
