@@ -87,8 +87,6 @@ pub(crate) async fn release_spare_blocks<S: Sys>(log: &Rc<PartitionLog<S>>) {
     {
         if let Err(error) = appender.writer().release_spare_blocks().await {
             tracing::warn!(partition = %log.name, %error, "reserved disk space could not be released");
-            // XFS reports a failed writeback here. The sync then fences the log.
-            log.local.request_sync();
         }
         appender.resume();
     }

@@ -76,12 +76,9 @@ impl<S: Sys> Writer<S> {
     /// XFS also keeps its own preallocation for good in a file that has ever had a reservation.
     pub(super) async fn end_tail(&self) -> io::Result<()> {
         let may_have_reserved = self.behind.may_have_reserved.take() && self.files.disk().behind.is_some();
-        let bytes = self.machine.borrow().written_bytes();
         match self.behind.tail() {
             Some(tail) => tail.end().await,
-            None if may_have_reserved && !self.direct_io.is_open() => {
-                self.sys.truncate(&self.files.active_log(), bytes).await
-            }
+            None if may_have_reserved && !self.direct_io.is_open() => self.release_blocks().await,
             None => Ok(()),
         }
     }
@@ -90,8 +87,16 @@ impl<S: Sys> Writer<S> {
     pub(in crate::storage) async fn release_spare_blocks(&self) -> io::Result<()> {
         assert!(self.may_have_spare_blocks(), "nothing else writes to the file, and it ends with the log");
         self.behind.released_at.set(Some(self.machine.borrow().written()));
+        self.release_blocks().await
+    }
+
+    async fn release_blocks(&self) -> io::Result<()> {
         let bytes = self.machine.borrow().written_bytes();
-        self.sys.truncate(&self.files.active_log(), bytes).await
+        let Err(error) = self.sys.truncate(&self.files.active_log(), bytes).await else { return Ok(()) };
+        // XFS reports a failed writeback here. The sync then fences the log.
+        let written = self.machine.borrow().written();
+        self.sync_below(written).await;
+        Err(error)
     }
 
     fn on_tail_failure(&self) -> OnFailure {

@@ -56,7 +56,7 @@ impl SyncTask {
 }
 
 impl<S: Sys> LocalLog<S> {
-    /// Starts a sync of everything that was written so far. If a sync is in flight, another one follows it.
+    /// Starts a sync of everything that was written so far. If one is in flight, only urgent work gets another.
     pub(in crate::storage) fn request_sync(self: &Rc<Self>) {
         if self.state.get() == State::Fenced || self.sync_task.is_running.replace(true) {
             return;
