@@ -1,7 +1,9 @@
 """The disk of logs that are written behind fills up, or stops answering."""
 
+import fcntl
 import os
 import shutil
+import struct
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -20,6 +22,7 @@ from crash.write_behind import (
     place_on,
     traces,
 )
+from harness.batch import small
 from harness.disk_moves import ask_for
 from harness.errors import KAFKA_STORAGE_ERROR
 from harness.machine import NO_FLOOR, SmallDisk
@@ -32,6 +35,8 @@ DISK_BYTES = 320 << 20
 FLOOR = "corelane.log.dir.min.free.bytes"
 # The rest of a block, and the tree of extents.
 SPARE_BYTES_MAX = 16 << 10
+# The requests of a loop device, the size of `loop_info64`, and the place of its `lo_sizelimit`.
+GET_STATUS, SET_STATUS, STATUS_BYTES, SIZE_LIMIT_AT = 0x4C05, 0x4C04, 232, 32
 
 
 @pytest.fixture
@@ -45,6 +50,27 @@ def start_on(brokers, tmp_path, request):
         return broker, disk
 
     return start
+
+
+def loop_device_of(path):
+    number = path.stat().st_dev
+    device = Path(f"/sys/dev/block/{os.major(number)}:{os.minor(number)}").resolve().name
+    assert device.startswith("loop")
+    return device
+
+
+@contextmanager
+def failing(device):
+    """The loop device shrinks to one block, so its requests fail."""
+    with open(f"/dev/{device}", "rb") as file:
+        whole = fcntl.ioctl(file, GET_STATUS, bytes(STATUS_BYTES))
+        shrunk = bytearray(whole)
+        struct.pack_into("Q", shrunk, SIZE_LIMIT_AT, 4096)
+        fcntl.ioctl(file, SET_STATUS, shrunk)
+        try:
+            yield
+        finally:
+            fcntl.ioctl(file, SET_STATUS, whole)
 
 
 def write_until_refused(broker, ledger):
@@ -92,11 +118,8 @@ def test_a_copy_saves_the_records_of_a_file_system_that_an_error_made_read_only(
     (broker, disk), ledger = start_on("ext4", NO_FLOOR), Ledger()
     data = disk.outside(broker.directory)
     subprocess.run([*disk.inside, "mount", "-o", "remount,errors=remount-ro", disk.mount_point], check=True)
-    number = data.stat().st_dev
-    device = Path(f"/sys/dev/block/{os.major(number)}:{os.minor(number)}").resolve().name
-    assert device.startswith("loop")
     ledger.write_behind(broker)
-    Path(f"/sys/fs/ext4/{device}/trigger_fs_error").write_text("test")
+    Path(f"/sys/fs/ext4/{loop_device_of(data)}/trigger_fs_error").write_text("test")
     write_until_refused(broker, ledger)
     until("the broker gives the advice", lambda: "only in memory" in broker.log_path.read_text())
     broker.kill()
@@ -122,6 +145,26 @@ def test_a_full_disk_gets_the_blocks_behind_the_logs_back(start_on, file_system,
     disk.free()
     write_until_accepted(broker, ledger)
     ledger.assert_kept(broker)
+
+
+def test_a_failed_writeback_that_a_roll_notices_fences_the_log(start_on):
+    """A roll releases the blocks that an earlier run may have reserved, and XFS first writes the file back."""
+    unforced = {"corelane.append.engine": "auto", "corelane.write.behind.bytes": 256 << 20}
+    broker, disk = start_on("xfs", NO_FLOOR | unforced)
+    create_topic(broker, "rolling", 1, segment_bytes=1 << 20)
+    third = small(bytes(400_000))
+    with Session(broker.address) as session:
+        assert session.produce("rolling", third).error == 0
+    broker.stop()
+    with Session(broker.start().address) as session:
+        until("the log is open", lambda: session.produce("rolling", third).error == 0)
+        with failing(loop_device_of(disk.outside(broker.directory))):
+            assert session.produce("rolling", third).error == KAFKA_STORAGE_ERROR
+        assert session.produce("rolling", small(b"later")).error == KAFKA_STORAGE_ERROR
+    output = broker.log_path.read_text()
+    assert "roll failed" in output and "the log is fenced" in output
+    assert "opened again" not in output
+    broker.kill()
 
 
 @contextmanager

@@ -169,7 +169,7 @@ impl<S: Sys> Appender<S> {
 }
 
 impl<S: Sys> Exclusive<S> {
-    /// Reopens the log if the disk has free space.
+    /// Reopens the log if the disk has free space, unless it is fenced.
     #[inline(never)]
     fn try_reopen(&self) -> LocalBoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
@@ -177,6 +177,10 @@ impl<S: Sys> Exclusive<S> {
                 && let Err(error) = self.apply_retention_while_paused().await
             {
                 tracing::debug!(partition = %self.name, %error, "old segments could not be deleted; tried again");
+            }
+            if self.state.get() == State::Fenced {
+                // A recovery would trust the page cache, which may differ from the device.
+                return Ok(());
             }
             self.stall.is_probing.set(true);
             let probed = self.writer().check_free_space().await;
