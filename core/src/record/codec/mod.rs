@@ -7,6 +7,7 @@
 
 use std::io::{self, Read, Write};
 
+mod gzip;
 mod lz4_frame;
 mod small;
 mod snappy;
@@ -133,22 +134,9 @@ pub(super) fn portability_fault(codec: Codec, compressed: &[u8]) -> Option<&'sta
 /// As [`reader`], but a second gzip member is an error, because librdkafka reads only the first.
 pub(super) fn portable_reader(codec: Codec, compressed: &[u8]) -> Result<Box<dyn Read + '_>, CodecError> {
     if codec == Codec::Gzip {
-        return Ok(Box::new(SoleGzipMember(flate2::bufread::GzDecoder::new(compressed))));
+        return Ok(Box::new(gzip::SoleMember::new(compressed)));
     }
     reader(codec, compressed)
-}
-
-struct SoleGzipMember<'a>(flate2::bufread::GzDecoder<&'a [u8]>);
-
-impl Read for SoleGzipMember<'_> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let count = self.0.read(into)?;
-        let has_ended = count == 0 && !into.is_empty();
-        if has_ended && !self.0.get_ref().is_empty() {
-            return Err(io::Error::other(CodecError::Corrupt));
-        }
-        Ok(count)
-    }
 }
 
 /// A streaming decompressor, for payloads that should not be in memory whole. [`CodecError::of_stream`] translates its
@@ -162,7 +150,7 @@ impl Read for SoleGzipMember<'_> {
 pub(crate) fn reader(codec: Codec, compressed: &[u8]) -> Result<Box<dyn Read + '_>, CodecError> {
     Ok(match codec {
         Codec::None => Box::new(compressed),
-        Codec::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(compressed)),
+        Codec::Gzip => Box::new(gzip::Members::new(compressed)),
         Codec::Snappy => Box::new(snappy::Reader::new(compressed)),
         Codec::Lz4 => Box::new(lz4_flex::frame::FrameDecoder::new(compressed)),
         Codec::Zstd => {
@@ -417,6 +405,24 @@ mod tests {
             let two = [with(codec, None, b"one "), with(codec, None, b"two")].concat();
             assert_eq!(decompress(codec, &two, 100), Ok(b"one two".to_vec()), "{codec:?}");
         }
+    }
+
+    #[test]
+    fn stray_bytes_behind_a_stored_stream_are_ignored_as_in_java() {
+        for codec in [Codec::Gzip, Codec::Lz4] {
+            for stray in [&b"\0"[..], b"\x1f\x8b", &[7; 100]] {
+                let payload = [&with(codec, None, b"one"), stray].concat();
+                assert_eq!(decompress(codec, &payload, 100), Ok(b"one".to_vec()), "{codec:?}");
+            }
+        }
+        let member = with(Codec::Gzip, None, b"one");
+        let cut = [&member, &member[..member.len() - 1]].concat();
+        assert_eq!(decompress(Codec::Gzip, &cut, 100), Err(CodecError::Corrupt));
+        let mut with_reserved_flag = member.repeat(2);
+        with_reserved_flag[member.len() + 3] = 0x20;
+        assert_eq!(decompress(Codec::Gzip, &with_reserved_flag, 100), Err(CodecError::Corrupt));
+        let with_stray = [&member[..], b"\0"].concat();
+        assert!(read_bounded(portable_reader(Codec::Gzip, &with_stray).unwrap(), 100).is_err());
     }
 
     #[test]

@@ -10,10 +10,8 @@ use std::cell::RefCell;
 use flate2::{Crc, Decompress, FlushDecompress, Status};
 use zstd::zstd_safe::{DCtx, find_frame_compressed_size};
 
-use super::{Codec, ZSTD_WINDOW_LOG_MAX, lz4_frame, snappy};
+use super::{Codec, ZSTD_WINDOW_LOG_MAX, gzip, lz4_frame, snappy};
 use crate::limits::{QUICK_GZIP_BLOCKS_BYTES_MAX, SMALL_PAYLOAD_BYTES_MAX};
-
-const GZIP_HEADER_BYTES: usize = 10;
 
 #[derive(Default)]
 struct Decoders {
@@ -35,7 +33,7 @@ pub(in crate::record) fn decompress_small(codec: Codec, compressed: &[u8]) -> Op
 /// decompress anything.
 pub(in crate::record) fn with_quick<T>(codec: Codec, compressed: &[u8], read: impl FnOnce(&[u8]) -> T) -> Option<T> {
     const LAST_BLOCK: u8 = 1;
-    let is_one_block = || compressed.get(GZIP_HEADER_BYTES).is_some_and(|first| first & LAST_BLOCK != 0);
+    let is_one_block = || compressed.get(gzip::HEADER_BYTES).is_some_and(|first| first & LAST_BLOCK != 0);
     if codec == Codec::Gzip && compressed.len() > QUICK_GZIP_BLOCKS_BYTES_MAX && !is_one_block() {
         return None;
     }
@@ -65,7 +63,7 @@ pub(super) fn release() {
 
 /// One member without optional fields.
 fn gzip_member(decoder: &mut Decompress, member: &[u8], output: &mut [u8]) -> Option<usize> {
-    let ([0x1f, 0x8b, 8, 0, ..], rest) = member.split_first_chunk::<GZIP_HEADER_BYTES>()? else { return None };
+    let ([0x1f, 0x8b, 8, 0, ..], rest) = member.split_first_chunk::<{ gzip::HEADER_BYTES }>()? else { return None };
     let (rest, length) = rest.split_last_chunk()?;
     let (deflated, checksum) = rest.split_last_chunk()?;
     let output = output.get_mut(..u32::from_le_bytes(*length) as usize)?;
