@@ -80,8 +80,8 @@ pub struct Consumer {
     /// The metadata's change count at the last `advance`.
     metadata_changes: u64,
     fetched: VecDeque<FetchedBatch>,
-    /// When the last of them arrived.
-    fetched_at: Monotonic,
+    /// When each broker last added to them, since the caller last took them all.
+    fetched_at: BTreeMap<NodeId, Monotonic>,
     errors: VecDeque<(Arc<str>, PartitionIndex, ConsumerError)>,
     /// Unavailable partitions that the caller has not polled yet.
     unavailable: BTreeMap<PartitionKey, ErrorCode>,
@@ -102,7 +102,7 @@ impl Consumer {
             backing_off: BTreeSet::new(),
             metadata_changes: 0,
             fetched: VecDeque::new(),
-            fetched_at: Monotonic(0),
+            fetched_at: BTreeMap::new(),
             errors: VecDeque::new(),
             unavailable: BTreeMap::new(),
             moved: BTreeMap::new(),
@@ -356,7 +356,8 @@ impl Consumer {
     fn fetch(&mut self, now: Monotonic, client: &mut Client, node: NodeId) {
         // This request leaves out the partitions with undelivered batches, and holds up their next one. So it waits
         // only as long as the caller has left those lying.
-        let lying_ms = self.fetched.back().and_then(|_| i32::try_from(now.since_ns(self.fetched_at) / 1_000_000).ok());
+        let fetched_at = self.fetched_at.get(&node).filter(|_| !self.fetched.is_empty());
+        let lying_ms = fetched_at.and_then(|at| i32::try_from(now.since_ns(*at) / 1_000_000).ok());
         let mut request = FetchRequest {
             max_wait_ms: lying_ms.unwrap_or(i32::MAX).min(self.options.wait_ms_max),
             min_bytes: self.options.bytes_min,
@@ -472,12 +473,15 @@ impl Consumer {
             session.last_served = Some(key.clone());
         }
         let earlier = self.fetched.len();
+        if earlier == 0 {
+            self.fetched_at.clear();
+        }
         for (key, part) in news {
             self.handle_partition(now, client, &key, part);
             self.due.insert(key);
         }
         if self.fetched.len() > earlier {
-            self.fetched_at = now;
+            self.fetched_at.insert(node, now);
         }
         let batches = || self.fetched.iter().skip(earlier);
         self.metrics.bytes.record(batches().map(|each| each.records_bytes() as f64).sum());

@@ -201,3 +201,25 @@ fn a_partition_at_its_end_does_not_hold_up_one_with_records() {
     assert_eq!(std::iter::from_fn(|| consumer.poll_batch()).count(), 10);
     assert_eq!(last_wait(&mut consumer, 0), Some(wait_ms));
 }
+
+#[test]
+fn unread_batches_shorten_no_wait_at_another_broker() {
+    let mut broker = filled(Compression::default());
+    broker.partition(1).is_elsewhere = true;
+    let mut world = World::new(broker);
+    world.connect();
+    let options = ConsumerOptions::default();
+    let wait_ms = options.wait_ms_max;
+    let mut consumer = Consumer::new(options);
+    consumer.assign(TOPIC, PartitionIndex(0), StartOffset::Earliest);
+    consumer.assign(TOPIC, PartitionIndex(1), StartOffset::Latest);
+    for _ in 0..10 {
+        consumer.advance(world.now, &mut world.client);
+        for (id, result) in world.exchange() {
+            assert!(consumer.handle_answer(world.now, &mut world.client, id, result).is_ok());
+        }
+    }
+    assert!(consumer.poll_batch().is_some());
+    let waits = &world.broker.fetch_waits;
+    assert!(waits.len() > 2 && waits.iter().all(|wait| *wait == wait_ms), "{waits:?}");
+}

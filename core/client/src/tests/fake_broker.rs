@@ -42,6 +42,8 @@ pub(super) enum Fault {
 
 #[derive(Default)]
 pub(super) struct FakePartition {
+    /// Metadata names a second node as its leader, which has the same address.
+    pub(super) is_elsewhere: bool,
     pub(super) batches: Vec<Batch>,
     pub(super) start: i64,
     pub(super) end: i64,
@@ -188,7 +190,7 @@ impl FakeBroker {
         self.topic_appears_after = self.topic_appears_after.saturating_sub(1);
         let partition = |index: usize| MetadataResponsePartition {
             partition_index: PartitionIndex(i32::try_from(index).unwrap()),
-            leader_id: NodeId(NODE),
+            leader_id: NodeId(NODE + i32::from(self.partitions[index].is_elsewhere)),
             leader_epoch: LeaderEpoch(0),
             replica_nodes: vec![NodeId(NODE)],
             isr_nodes: vec![NodeId(NODE)],
@@ -204,13 +206,15 @@ impl FakeBroker {
                 ..Default::default()
             }
         };
+        let broker = |id| MetadataResponseBroker {
+            node_id: NodeId(id),
+            host: "broker".into(),
+            port: 9092,
+            ..Default::default()
+        };
+        let last_node = NODE + i32::from(self.partitions.iter().any(|it| it.is_elsewhere));
         MetadataResponse {
-            brokers: vec![MetadataResponseBroker {
-                node_id: NodeId(NODE),
-                host: "broker".into(),
-                port: 9092,
-                ..Default::default()
-            }],
+            brokers: (NODE..=last_node).map(broker).collect(),
             controller_id: NodeId(NODE),
             topics: request.topics.iter().flatten().map(|wanted| topic(wanted.name.clone().unwrap())).collect(),
             ..Default::default()
