@@ -178,13 +178,13 @@ impl<S: Sys> Exclusive<S> {
             {
                 tracing::debug!(partition = %self.name, %error, "old segments could not be deleted; tried again");
             }
+            self.stall.is_probing.set(true);
+            let probed = self.writer().check_free_space().await;
+            self.stall.is_probing.set(false);
             if self.state.get() == State::Fenced {
                 // A recovery would trust the page cache, which may differ from the device.
                 return Ok(());
             }
-            self.stall.is_probing.set(true);
-            let probed = self.writer().check_free_space().await;
-            self.stall.is_probing.set(false);
             let reopened = async {
                 probed?;
                 self.reopen().await?;
