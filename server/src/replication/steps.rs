@@ -111,9 +111,14 @@ pub(super) async fn perform_all<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Rc<L
     let is_large = unstored.bytes > LIGHT_BYTES_MAX;
     let steps = async move {
         let mut spare = None;
-        for task in tasks {
+        let mut tasks = tasks.into_iter();
+        while let Some(task) = tasks.next() {
             // Each write reads the clock too.
             this.sys.pace_small_step().await;
+            // The next log's state arrives while this one is written.
+            if let Some(next) = tasks.as_slice().first().and_then(|next| this.partitions.get(next.partition)) {
+                next.prefetch();
+            }
             // Order: this waits before `perform` checks the partition's leader and the end of its log.
             let valid_batches = verify_large(&this.sys, &task).await;
             let unstored = (record_bytes(&task) > 0).then(|| Rc::clone(&unstored));
