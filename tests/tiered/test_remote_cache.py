@@ -1,6 +1,7 @@
 """Downloads delay no other partition, waste little, and stay within their memory and their quota."""
 
 import contextlib
+import random
 import threading
 import time
 
@@ -21,6 +22,7 @@ from tiered.logs import (
     SEGMENT_RECORDS,
     Log,
     alter,
+    tiered_settings,
     value_at,
 )
 
@@ -139,6 +141,24 @@ def test_a_replay_downloads_little_more_than_it_delivers(node, bucket, topic):
     before = bucket.bytes_sent
     delivered_bytes = replay(log, 1, value_bytes)
     assert delivered_bytes <= bucket.bytes_sent - before <= 1.1 * delivered_bytes
+
+
+def test_large_ranges_of_a_directory_come_back_as_they_were_sent(brokers, tmp_path, topic):
+    segment_bytes = 24 * MIB
+    source = random.Random(1)
+    values = [source.randbytes(source.choice([10, 5_000, 70_000, 900_000]) + offset) for offset in range(80)]
+    store = tmp_path / "store"
+    store.mkdir()
+    broker = brokers.create("corelane-2", **tiered_settings(store)).start()
+    log = Log.create(broker, topic, internal_segment_bytes=segment_bytes, max_message_bytes=segment_bytes)
+    with Session(broker.address, timeout_seconds=120) as session:
+        for value in [*values, bytes(segment_bytes - 100)]:
+            assert session.produce(topic, small(value)).error == 0
+    log.await_offset(LOCAL_START, len(values))
+    for start in (37, 0):
+        is_same = log.read(start, len(values)) == values[start:]
+        assert is_same, f"from offset {start}"
+    broker.stop()
 
 
 def test_readers_that_have_ended_leave_the_cache_to_a_replay(brokers):

@@ -11,6 +11,11 @@ pub const REMOTE_RANGE_BYTES_MIN: u64 = 32 * 1024;
 pub const REMOTE_RANGE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// The downloads of one reader at a time. They hide the store's latency.
 pub const REMOTE_RANGES_MAX: usize = 4;
+/// At least this much of a large range is copied to the incomplete batch before it. Small batches end in that part.
+pub const REMOTE_JOINED_BYTES_MIN: usize = 64 * 1024;
+
+/// A response gets a copy of fewer cached bytes. For more, it pins their buffer.
+pub const REMOTE_PINNED_BYTES_MIN: usize = 64 * 1024;
 
 /// The distance between the batches that a cached range lists. A lookup walks over the headers between two.
 pub const REMOTE_MARK_BYTES: usize = 16 * 1024;

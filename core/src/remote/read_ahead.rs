@@ -15,6 +15,8 @@ pub struct CacheSize {
     pub small_downloads: usize,
     /// The memory that all shards together may borrow for downloads that their own parts cannot hold.
     pub overdraft_bytes: u64,
+    /// The buffers that the responses of all shards together may keep, also after their eviction.
+    pub pinned_bytes: u64,
 }
 
 impl CacheSize {
@@ -24,7 +26,7 @@ impl CacheSize {
         let small_downloads = usize::try_from(part / 16 / REMOTE_INDEX_WINDOW_BYTES).unwrap_or(usize::MAX);
         let small_downloads = small_downloads.clamp(REMOTE_SMALL_DOWNLOADS_MIN, REMOTE_SMALL_DOWNLOADS_MAX);
         let bytes = part.saturating_sub(small_downloads as u64 * REMOTE_INDEX_WINDOW_BYTES).max(part / 2);
-        Self { bytes, small_downloads, overdraft_bytes: node_bytes / 4 }
+        Self { bytes, small_downloads, overdraft_bytes: node_bytes / 4, pinned_bytes: node_bytes / 4 }
     }
 
     /// Reading ahead stops here. The rest is for readers that have nothing, so slow ones cannot keep new ones out.

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use super::history::Readable;
 use super::manifest::InvalidObject;
 use crate::base::{FilePosition, Offset};
-use crate::limits::REMOTE_MARK_BYTES;
+use crate::limits::{REMOTE_JOINED_BYTES_MIN, REMOTE_MARK_BYTES};
 use crate::log::index::OffsetEntry;
 use crate::log::read_plan::{BatchAt, HeaderWalk};
 use crate::record::header::HEADER_BYTES;
@@ -25,6 +25,8 @@ pub struct Run {
     pub offsets: Range<Offset>,
     /// Without one, a reader of committed data needs no list of aborted transactions.
     pub has_transactions: bool,
+    /// The size of the buffer that `batches` keeps.
+    pub memory_bytes: u64,
     batches: Bytes,
     /// The last offsets and the positions of some batches.
     marks: Vec<(Offset, usize)>,
@@ -88,6 +90,8 @@ pub struct Assembler {
     next: Option<Offset>,
     /// The first batch begins at or before this offset, unless compaction has removed the segment's beginning.
     anchor: Offset,
+    /// The anchor is from the index, so a batch has it.
+    is_indexed: bool,
     /// The offsets that no run has covered yet.
     rest: Range<Offset>,
     segment: Range<Offset>,
@@ -113,6 +117,7 @@ impl Assembler {
             needed_to: 0,
             next: None,
             anchor: entry.map_or(readable.segment.start, |entry| entry.offset),
+            is_indexed: entry.is_some_and(|entry| entry.position.0 > 0),
             rest: from..readable.end,
             segment: readable.segment.start..readable.segment.end,
             segment_bytes,
@@ -144,8 +149,45 @@ impl Assembler {
     }
 
     /// Takes the segment's bytes at `position`, which must not lie behind the start of the next range. Returns the new
-    /// run, and the damage that follows it.
+    /// run, and the damage that follows it. The run and the carry take no more memory than their bytes.
     pub fn push(&mut self, position: u64, bytes: Bytes) -> (Option<Run>, Result<(), InvalidObject>) {
+        self.push_wasting(position, bytes, 0)
+    }
+
+    /// As [`push`](Self::push), but most batches stay where they are. That takes up to `spare_bytes` more memory. The
+    /// carried batch and a few after it are copied, and become a run of their own.
+    pub fn push_in_place(
+        &mut self,
+        position: u64,
+        bytes: Bytes,
+        spare_bytes: usize,
+    ) -> (Vec<Run>, Result<(), InvalidObject>) {
+        let mut runs = Vec::new();
+        let head_bytes = usize::try_from(self.needed_to.saturating_sub(position)).unwrap_or(usize::MAX);
+        let head_bytes = head_bytes.max(REMOTE_JOINED_BYTES_MIN);
+        if !self.carry.is_empty() && head_bytes <= spare_bytes.min(bytes.len()) {
+            let (run, result) = self.push(position, bytes.slice(..head_bytes));
+            runs.extend(run);
+            if result.is_err() || self.is_done() {
+                return (runs, result);
+            }
+            if self.position >= position {
+                self.drop_carry();
+            }
+        }
+        let (run, result) = self.push_wasting(position, bytes, spare_bytes);
+        runs.extend(run);
+        (runs, result)
+    }
+
+    /// The run keeps the buffer of `bytes` as it is, unless more than `waste_bytes_max` of it would be unused.
+    fn push_wasting(
+        &mut self,
+        position: u64,
+        bytes: Bytes,
+        waste_bytes_max: usize,
+    ) -> (Option<Run>, Result<(), InvalidObject>) {
+        let buffer_bytes = self.carry.is_empty().then_some(bytes.len());
         let known = (self.position + self.carried_bytes()).checked_sub(position);
         let known = known.and_then(|known| usize::try_from(known).ok()).expect("ranges follow each other");
         let new = bytes.slice(known.min(bytes.len())..);
@@ -154,17 +196,21 @@ impl Assembler {
         let mut verified = Verified { bytes: 0..0, marks: Vec::new(), has_transactions: false };
         let result = self.verify(&joined, &mut verified);
         self.position += verified.bytes.end as u64;
-        let is_finished = self.position >= self.segment_bytes || self.next.is_some_and(|next| next >= self.rest.end);
+        let is_at_end = self.position >= self.segment_bytes && result.is_ok();
+        let is_finished = is_at_end || self.next.is_some_and(|next| next >= self.rest.end);
         let end = if is_finished { self.rest.end } else { self.next.unwrap_or(self.rest.start).max(self.rest.start) };
         let carry = joined.get(verified.bytes.end..).filter(|_| result.is_ok() && !is_finished);
         self.carry = Bytes::copy_from_slice(carry.unwrap_or_default());
         let offsets = std::mem::replace(&mut self.rest.start, end)..end;
-        // A slice would keep the whole buffer.
-        let batches = joined.slice(verified.bytes);
+        let mut batches = joined.slice(verified.bytes);
         drop(joined);
-        let batches = Vec::from(batches).into_boxed_slice().into();
+        let kept_bytes = buffer_bytes.filter(|bytes| bytes - batches.len() <= waste_bytes_max);
+        if kept_bytes.is_none() {
+            batches = Vec::from(batches).into_boxed_slice().into();
+        }
+        let memory_bytes = kept_bytes.unwrap_or(batches.len()) as u64;
         let Verified { marks, has_transactions, .. } = verified;
-        ((!offsets.is_empty()).then_some(Run { offsets, has_transactions, batches, marks }), result)
+        ((!offsets.is_empty()).then_some(Run { offsets, has_transactions, memory_bytes, batches, marks }), result)
     }
 
     fn verify(&mut self, joined: &Bytes, verified: &mut Verified) -> Result<(), InvalidObject> {
@@ -177,6 +223,11 @@ impl Assembler {
             let position = self.position + at as u64;
             let damage = |what: &str| Err(InvalidObject(format!("the batch at position {position} {what}")));
             let next = doubtful.as_ref().map(|(batch, _)| batch.header().last_offset().plus(1)).or(self.next);
+            // The first batch has no predecessor that would show a lowered offset. The gap behind it hides the anchor.
+            let lacks_anchor = self.is_indexed && next.is_none_or(|next| next <= self.anchor);
+            if lacks_anchor && position >= self.segment_bytes {
+                return Err(InvalidObject(format!("no batch has offset {}, which the index names", self.anchor)));
+            }
             if position >= self.segment_bytes || self.next.is_some_and(|next| next >= self.rest.end) {
                 doubtful.inspect(|(batch, at)| self.accept(batch, *at, verified));
                 return Ok(());
@@ -197,8 +248,7 @@ impl Assembler {
                 Err(error) => return damage(&format!("is malformed: {error}")),
             };
             let header = *batch.header();
-            let is_misindexed =
-                next.is_none() && position > 0 && header.base_offset() > self.anchor && !header.is_legacy();
+            let is_misindexed = lacks_anchor && header.base_offset() > self.anchor && !header.is_legacy();
             if !batch.is_crc_valid() {
                 return damage("has a wrong checksum");
             }
@@ -236,11 +286,18 @@ impl Assembler {
     }
 }
 
-/// Reuses the memory of `bytes`. New pages for a whole range would cost more than its copy.
+/// Reuses the memory of `bytes` if nothing else has it. New pages for a whole range would cost more than its copy.
 fn prepend(first: &[u8], bytes: Bytes) -> Bytes {
+    if !bytes.is_unique() {
+        return [first, &bytes].concat().into();
+    }
     let mut joined = Vec::from(bytes);
+    let len = joined.len();
     joined.reserve_exact(first.len());
-    joined.splice(..0, first.iter().copied());
+    // `splice` would move them byte by byte.
+    joined.extend_from_slice(first);
+    joined.copy_within(..len, first.len());
+    joined.split_at_mut(first.len()).0.copy_from_slice(first);
     joined.into()
 }
 
@@ -252,6 +309,7 @@ mod tests {
     use crate::base::{NodeId, Timestamp, Uuid};
     use crate::record::{BatchBuilder, BatchOptions};
     use crate::remote::segment::{RemoteSegment, SegmentState};
+    use crate::test_support::{Random, seeds};
 
     /// A batch of two records.
     fn batch(base: i64, value_bytes: usize) -> Vec<u8> {
@@ -316,6 +374,45 @@ mod tests {
     }
 
     #[test]
+    fn batches_that_stay_in_place_come_once_and_within_the_spare_memory() {
+        let mut bytes_in_place = 0;
+        for seed in seeds(40) {
+            let mut random = Random::new(seed);
+            let value_bytes_max = *random.pick(&[100, 20_000, 300_000]);
+            let step = *random.pick(&[2, 2, 3]);
+            let mut log = Vec::new();
+            let mut end = 0;
+            while log.len() < 1 << 20 {
+                log.extend(batch(end, random.below(value_bytes_max)));
+                end += step;
+            }
+            let mut assembler = Assembler::new(&readable(end, end), log.len() as u64, Offset(0), None);
+            let mut runs: Vec<Run> = Vec::new();
+            let mut position = 0;
+            while position < log.len() {
+                let bytes = Bytes::copy_from_slice(&log[position..log.len().min(position + 1 + random.below(400_000))]);
+                let place = bytes.as_ptr_range();
+                let len = bytes.len();
+                let spare_bytes = random.below(len);
+                let reserved = assembler.carried_bytes() + (len + spare_bytes) as u64;
+                let (new, result) = assembler.push_in_place(position as u64, bytes, spare_bytes);
+                assert!(result.is_ok(), "seed {seed}");
+                let used = assembler.carried_bytes() + new.iter().map(|run| run.memory_bytes).sum::<u64>();
+                assert!(used <= reserved, "seed {seed}");
+                for run in new.iter().filter(|run| run.memory_bytes > run.batches().len() as u64) {
+                    assert!(place.contains(&run.batches().as_ptr()), "seed {seed}");
+                    bytes_in_place += run.batches().len();
+                }
+                runs.extend(new);
+                position += len;
+            }
+            assert!(assembler.is_done() && joined(&runs) == log, "seed {seed}");
+            assert!(runs.windows(2).all(|pair| pair[0].offsets.end == pair[1].offsets.start), "seed {seed}");
+        }
+        assert!(bytes_in_place > 0);
+    }
+
+    #[test]
     fn gaps_of_a_compaction_are_covered() {
         let log = [batch(4, 10), batch(10, 10), batch(12, 10)].concat();
         let (runs, is_whole) =
@@ -348,6 +445,18 @@ mod tests {
         let assembler = Assembler::new(&readable(6, 6), log.len() as u64, Offset(3), Some(entry));
         let (runs, is_whole) = read(assembler, &log, 1_000, false);
         assert!(!is_whole && runs.is_empty());
+    }
+
+    #[test]
+    fn a_lowered_offset_of_the_indexed_batch_is_noticed() {
+        let entry = OffsetEntry { offset: Offset(3), position: FilePosition(batch(0, 10).len() as u64) };
+        for (bases, end, is_intact) in [(&[0, 2, 4][..], 6, true), (&[0, 1, 4][..], 6, false), (&[0, 1][..], 4, false)]
+        {
+            let log: Vec<u8> = bases.iter().flat_map(|base| batch(*base, 10)).collect();
+            let assembler = Assembler::new(&readable(end, end), log.len() as u64, Offset(3), Some(entry));
+            let (runs, is_whole) = read(assembler, &log, 1_000, false);
+            assert_eq!((is_whole, !runs.is_empty()), (is_intact, is_intact), "{bases:?}");
+        }
     }
 
     #[test]

@@ -178,7 +178,7 @@ async fn read_partitions<S: ShardSys>(
         if let Some(remote) = partition.taken.result.remote.take() {
             let limit = limit.min(left_for_remote);
             if fits && (is_first || remote.selection.first_bytes <= limit) {
-                Box::pin(copy_remote(shard, partition, &remote, limit, options.format)).await;
+                Box::pin(take_remote(shard, partition, &remote, limit, options.format)).await;
             }
             none_yet &= partition.records.is_empty();
             left = left.saturating_sub(partition.records.len());
@@ -232,9 +232,8 @@ fn first_bytes<File>(result: &ReadResult<File>) -> u64 {
     result.range.as_ref().map_or_else(remote, |range| range.first_bytes)
 }
 
-/// Copies records from the remote cache, so that a slow client pins no part of it. After an eviction the partition gets
-/// none, and the client fetches again.
-async fn copy_remote<S: ShardSys>(
+/// Takes records from the remote cache. After an eviction the partition gets none, and the client fetches again.
+async fn take_remote<S: ShardSys>(
     shard: &Shard<S>,
     partition: &mut ReadPartition<S::File>,
     remote: &RemoteRecords,

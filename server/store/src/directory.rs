@@ -3,7 +3,8 @@
 //! An object is written as `name#number`, synced, read back, and renamed. Then every folder up to the root is synced,
 //! because another call may have made one and not synced it yet. The root is never created: it may be a missing mount.
 //!
-//! Objects leave the page cache once they are synced or read. They would push out the records of hot partitions.
+//! Objects leave the page cache once they are synced or read. They would push out the records of hot partitions. Large
+//! ranges do not enter it, where the file system has direct I/O.
 
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
@@ -25,9 +26,9 @@ use rustix::buffer::spare_capacity;
 use rustix::fs::{Advice, fadvise};
 use rustix::io::{pread, retry_on_intr};
 
-use crate::bytes_to_read;
 use crate::lane::{Lane, Progress};
 use crate::segment::Segment;
+use crate::{bytes_to_read, direct_read};
 
 /// A deletion may remove an empty folder just when a write has made it.
 const CREATE_ATTEMPTS_MAX: usize = 8;
@@ -123,6 +124,11 @@ impl Root {
         let size = file.metadata().map_err(failed)?.len();
         let bytes = bytes_to_read(key, size, range.as_ref(), bytes_max)?;
         let start = range.map_or(0, |range| range.start);
+        if bytes >= STORE_STEP_BYTES
+            && let Some(contents) = direct_read::read(&file, start, bytes)
+        {
+            return Ok(contents);
+        }
         let mut contents = Vec::with_capacity(bytes);
         while contents.len() < bytes {
             let position = start + contents.len() as u64;

@@ -5,6 +5,7 @@
 //! fills its lanes, and then calls fail; no thread is added, and none is waited for at a stop.
 
 mod checksums;
+mod direct_read;
 mod directory;
 mod lane;
 mod pace;

@@ -411,12 +411,12 @@ mod tests {
     fn stray_bytes_behind_a_stored_stream_are_ignored_as_in_java() {
         for codec in [Codec::Gzip, Codec::Lz4] {
             for stray in [&b"\0"[..], b"\x1f\x8b", &[7; 100]] {
-                let payload = [&with(codec, None, b"one"), stray].concat();
+                let payload = [&with(codec, None, b"one")[..], stray].concat();
                 assert_eq!(decompress(codec, &payload, 100), Ok(b"one".to_vec()), "{codec:?}");
             }
         }
         let member = with(Codec::Gzip, None, b"one");
-        let cut = [&member, &member[..member.len() - 1]].concat();
+        let cut = [&member[..], &member[..member.len() - 1]].concat();
         assert_eq!(decompress(Codec::Gzip, &cut, 100), Err(CodecError::Corrupt));
         let mut with_reserved_flag = member.repeat(2);
         with_reserved_flag[member.len() + 3] = 0x20;

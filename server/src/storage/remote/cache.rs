@@ -97,6 +97,11 @@ impl<S: Sys> RemoteCache<S> {
         own.or_else(|| may_borrow.then(|| self.memory.borrow_ahead(bytes))?)
     }
 
+    /// Reserves memory that only saves work, if that delays no reader that waits.
+    pub(super) fn reserve_spare(&self, bytes: u64) -> Option<Reservation> {
+        (!self.memory_queue.is_locked()).then(|| self.reserve_over_passed(bytes, self.memory.size.ahead_bytes()))?
+    }
+
     /// Reserves memory for a reader that waits, if it is there now.
     pub(super) fn reserve_at_once(&self, bytes: u64) -> Option<Reservation> {
         (!self.memory_queue.is_locked()).then(|| self.reserve_over_passed(bytes, self.memory.size.bytes))?

@@ -11,7 +11,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use corelane_core::base::Offset;
-use corelane_core::limits::{REMOTE_FAILURE_WAIT_MS, REMOTE_RANGE_BYTES_MIN, REMOTE_RANGES_MAX};
+use corelane_core::limits::{
+    REMOTE_FAILURE_WAIT_MS, REMOTE_FIRST_RANGE_BYTES, REMOTE_RANGE_BYTES_MIN, REMOTE_RANGES_MAX,
+};
 use corelane_core::log::aborted::{ABORTED_BYTES, parse};
 use corelane_core::log::index::{OFFSET_ENTRY_BYTES, OffsetIndex};
 use corelane_core::remote::history::Readable;
@@ -288,11 +290,12 @@ impl<S: Sys> Downloader<S> {
         let stored = stored.map_err(|error| ReadFailure::of_store(error, Part::Log, stream.end()))?;
         let manifest = Arc::clone(&reading.segment.manifest);
         let is_small = length(&range.original) + assembler.carried_bytes() <= 2 * REMOTE_RANGE_BYTES_MIN;
+        let spare_bytes = self.add_spare(&mut memory, length(&range.original));
         let verify = move || match manifest.decode(&range, stored) {
-            Ok(bytes) => (assembler.push(range.original.start, bytes), assembler),
-            Err(error) => ((None, Err(error)), assembler),
+            Ok(bytes) => (assembler.push_in_place(range.original.start, bytes, spare_bytes), assembler),
+            Err(error) => ((Vec::new(), Err(error)), assembler),
         };
-        let ((run, result), assembler) = if is_small {
+        let ((runs, result), assembler) = if is_small {
             reader.sys.pace().await;
             verify()
         } else {
@@ -301,16 +304,27 @@ impl<S: Sys> Downloader<S> {
         memory.merge(reading.carried.replace(self.tier.cache.memory.nothing()));
         reading.carried.replace(memory.split_off(assembler.carried_bytes()));
         reading.assembler.replace(assembler);
-        if let Some(run) = run {
+        for run in runs {
             reader.note_found(Part::Log, run.offsets.clone());
             let is_awaited = stream.is_starving();
-            let memory = memory.split_off(run.batches().len() as u64);
+            let memory = memory.split_off(run.memory_bytes);
             stream.push(run, memory, reader.sys.now());
             if is_awaited {
                 reader.notify_readers();
             }
         }
         result.map_err(|error| ReadFailure::corrupt(&reading.segment.keys.log, &error, Part::Log, stream.end()))
+    }
+
+    /// Reserves the memory with which the batches of a large range can stay in place, if no reader needs it. Returns
+    /// its size.
+    fn add_spare(&self, memory: &mut Reservation, range_bytes: u64) -> usize {
+        let bytes = range_bytes / 2;
+        // A fetch gets one run. The short one would double the round trips of a reader that takes whole ranges.
+        let is_large = range_bytes > REMOTE_FIRST_RANGE_BYTES && self.stream.fetch_bytes_max.get() <= bytes;
+        let Some(spare) = is_large.then(|| self.tier.cache.reserve_spare(bytes)).flatten() else { return 0 };
+        memory.merge(spare);
+        bytes as usize
     }
 
     /// The offset from which remote indexes must be read for a reader of committed data, if any must.

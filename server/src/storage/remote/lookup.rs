@@ -79,14 +79,14 @@ impl RemoteRecords {
         Some(self.run.upgrade()?.batches().slice(self.selection.bytes.clone()))
     }
 
-    /// Copies the batches that fit `bytes_max` for a response, and at least the first. Empty after an eviction.
+    /// The batches that fit `bytes_max` for a response, and at least the first. Empty after an eviction.
     pub(crate) fn deliver(&self, bytes_max: usize) -> Bytes {
         let Some(run) = self.run.upgrade() else { return Bytes::new() };
-        let copy = copy_whole_batches(&run.batches()[self.selection.bytes.clone()], bytes_max);
-        if self.selection.bytes.start + copy.len() == run.batches().len() {
+        let batches = whole_batches(run.batches().slice(self.selection.bytes.clone()), bytes_max);
+        if self.selection.bytes.start + batches.len() == run.batches().len() {
             run.is_delivered.store(true, Ordering::Relaxed);
         }
-        copy
+        run.pin_or_copy(batches)
     }
 
     pub(crate) fn whole_bytes(&self) -> u64 {
@@ -118,6 +118,7 @@ impl<S: Sys> RemoteReader<S> {
         if first.last_offset >= query.end {
             return Lookup::Hidden;
         }
+        stream.fetch_bytes_max.update(|bytes| bytes.max(query.bytes_max));
         let selection = run.select(first, query.end, query.bytes_max);
         let records = RemoteRecords { run: Arc::downgrade(&run), selection };
         if !query.committed_only || !run.has_transactions {
@@ -224,7 +225,7 @@ impl<S: Sys> RemoteReader<S> {
         deadline: Monotonic,
     ) -> Result<Bytes, ReadFailure> {
         match first_of(self.await_batches(offset, false), self.sys.sleep_until(deadline)).await {
-            Either::First(found) => Ok(copy_whole_batches(&found?.0, bytes_max)),
+            Either::First(found) => Ok(Bytes::copy_from_slice(&whole_batches(found?.0, bytes_max))),
             Either::Second(()) => Err(ReadFailure::passing("the records are being downloaded")),
         }
     }
@@ -250,13 +251,12 @@ impl<S: Sys> RemoteReader<S> {
     }
 }
 
-/// Copies the leading batches that fit `bytes_max`, and at least the first.
-fn copy_whole_batches(batches: &[u8], bytes_max: usize) -> Bytes {
-    let mut end = batches.len();
-    if end > bytes_max {
-        let walk = HeaderWalk::new(batches, FilePosition(0)).map_while(Result::ok);
+/// The leading batches that fit `bytes_max`, and at least the first.
+fn whole_batches(mut batches: Bytes, bytes_max: usize) -> Bytes {
+    if batches.len() > bytes_max {
+        let walk = HeaderWalk::new(&batches, FilePosition(0)).map_while(Result::ok);
         let last = walk.take_while(|it| it.position.0 == 0 || it.end.0 <= bytes_max as u64).last();
-        end = last.and_then(|last| usize::try_from(last.end.0).ok()).unwrap_or(0);
+        batches.truncate(last.and_then(|last| usize::try_from(last.end.0).ok()).unwrap_or(0));
     }
-    Bytes::copy_from_slice(batches.get(..end).unwrap_or_default())
+    batches
 }

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use bytes::Bytes;
 use corelane_core::base::Monotonic;
-use corelane_core::limits::REMOTE_QUOTA_BURST_MS;
+use corelane_core::limits::{REMOTE_PINNED_BYTES_MIN, REMOTE_QUOTA_BURST_MS};
 use corelane_core::remote::read_ahead::CacheSize;
 
 use crate::task_sync::Signal;
@@ -22,6 +23,8 @@ pub(crate) struct NodeDownloads {
     bytes_per_second: AtomicU64,
     /// The time at which the quota has covered all downloads so far. New ones wait until then.
     paid_until_ns: AtomicU64,
+    /// The memory of the runs that responses keep, also after their eviction.
+    pinned_bytes: AtomicU64,
 }
 
 impl NodeDownloads {
@@ -47,12 +50,41 @@ impl NodeDownloads {
         self.paid_until_ns.fetch_add(bytes.saturating_mul(1_000_000_000) / rate, Relaxed);
     }
 
+    /// The part of a run's buffer of `buffer_bytes` for a response. It is copied if it is small, or if responses would
+    /// pin more than `bytes_max`.
+    pub(super) fn pin_or_copy(self: &Arc<Self>, part: Bytes, buffer_bytes: u64, bytes_max: u64) -> Bytes {
+        let add = |pinned: u64| Some(pinned + buffer_bytes).filter(|pinned| *pinned <= bytes_max);
+        if part.len() < REMOTE_PINNED_BYTES_MIN || self.pinned_bytes.try_update(Relaxed, Relaxed, add).is_err() {
+            return Bytes::copy_from_slice(&part);
+        }
+        Bytes::from_owner(Pinned { part, buffer_bytes, node: Arc::clone(self) })
+    }
+
     /// Takes `bytes` from the node's overdraft. A single loan may exceed `bytes_max` if there is no other.
     fn borrow(&self, bytes: u64, bytes_max: u64) -> bool {
         let add = |lent: u64| (lent == 0 || lent + bytes <= bytes_max).then_some(lent + bytes);
         let is_given = self.borrowed_bytes.try_update(Relaxed, Relaxed, add).is_ok();
         self.is_overdraft_wanted.store(!is_given, Relaxed);
         is_given
+    }
+}
+
+/// A response's hold on a run.
+struct Pinned {
+    part: Bytes,
+    buffer_bytes: u64,
+    node: Arc<NodeDownloads>,
+}
+
+impl AsRef<[u8]> for Pinned {
+    fn as_ref(&self) -> &[u8] {
+        &self.part
+    }
+}
+
+impl Drop for Pinned {
+    fn drop(&mut self) {
+        self.node.pinned_bytes.fetch_sub(self.buffer_bytes, Relaxed);
     }
 }
 
@@ -188,6 +220,18 @@ mod tests {
         assert!(shard.borrow_ahead(4 * MIB).is_none(), "a reader waits");
         drop(loans);
         assert!(shard.borrow(30 * MIB, true).is_some());
+    }
+
+    #[test]
+    fn responses_get_copies_while_slow_clients_pin_too_much() {
+        let node = Arc::<NodeDownloads>::default();
+        let part = Bytes::from(vec![7; REMOTE_PINNED_BYTES_MIN]);
+        let respond = || node.pin_or_copy(part.clone(), 4 * MIB, 8 * MIB);
+        let responses = [respond(), respond(), respond()];
+        assert!(responses.iter().all(|response| *response == part));
+        assert_eq!(responses.each_ref().map(|response| response.as_ptr() == part.as_ptr()), [true, true, false]);
+        drop(responses);
+        assert_eq!(respond().as_ptr(), part.as_ptr());
     }
 
     #[test]

@@ -6,13 +6,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use bytes::Bytes;
 use corelane_core::base::{LeaderEpoch, Monotonic, Offset};
 use corelane_core::limits::{HOUSEKEEPING_INTERVAL_MS, REMOTE_IDLE_MS, REMOTE_PASSED_MS, REMOTE_STALLED_MS};
 use corelane_core::remote::aborts::AbortList;
 use corelane_core::remote::history::Lineage;
 use corelane_core::remote::run::Run;
 
-use super::memory::{Memory, Reservation};
+use super::memory::{Memory, NodeDownloads, Reservation};
 use super::objects::ReadFailure;
 use crate::task_sync::Signal;
 
@@ -36,6 +37,15 @@ pub(in crate::storage) struct SharedRun {
     run: Run,
     /// A response has its last batch. Its reader may not come back, because its next record is local.
     pub(super) is_delivered: AtomicBool,
+    node: Arc<NodeDownloads>,
+    pinned_bytes_max: u64,
+}
+
+impl SharedRun {
+    /// Makes a part of its batches fit for a response, which may wait long for its client.
+    pub(super) fn pin_or_copy(&self, part: Bytes) -> Bytes {
+        self.node.pin_or_copy(part, self.memory_bytes, self.pinned_bytes_max)
+    }
 }
 
 impl std::ops::Deref for SharedRun {
@@ -61,6 +71,8 @@ pub(in crate::storage) struct Stream {
     /// The highest offset that a reader has asked for. The runs below it are *passed*.
     reached: Cell<Offset>,
     pub(super) passed_bytes: Cell<u64>,
+    /// The most that one of its readers takes in a fetch.
+    pub(super) fetch_bytes_max: Cell<u64>,
     asked_at: Cell<Monotonic>,
     /// When a reader last advanced, or got what it waited for.
     advanced_at: Cell<Monotonic>,
@@ -103,6 +115,7 @@ impl Stream {
             end: Cell::new(from),
             reached: Cell::new(from),
             passed_bytes: Cell::new(0),
+            fetch_bytes_max: Cell::new(0),
             asked_at: Cell::new(now),
             advanced_at: Cell::new(now),
             witness: Cell::new(None),
@@ -179,7 +192,9 @@ impl Stream {
         }
         self.is_searched.set(false);
         self.end.set(run.offsets.end);
-        let run = Arc::new(SharedRun { run, is_delivered: AtomicBool::new(false) });
+        let node = Arc::clone(&self.memory.node.borrow());
+        let pinned_bytes_max = self.memory.size.pinned_bytes;
+        let run = Arc::new(SharedRun { run, is_delivered: AtomicBool::new(false), node, pinned_bytes_max });
         self.runs.borrow_mut().push_back(CachedRun { run, used_at: now, memory });
     }
 
