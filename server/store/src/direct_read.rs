@@ -4,7 +4,6 @@ use std::fs::File;
 
 use bytes::Bytes;
 use corelane_core::limits::BLOCK_BYTES;
-use rustix::buffer::spare_capacity;
 use rustix::fs::{AtFlags, OFlags, StatxFlags, fcntl_getfl, fcntl_setfl, statx};
 use rustix::io::pread;
 
@@ -29,14 +28,13 @@ fn has_direct_io(file: &File) -> bool {
 fn read_blocks(file: &File, start: u64, bytes: usize) -> Option<Bytes> {
     let skipped = (start % BLOCK_BYTES as u64) as usize;
     let block_bytes = (skipped + bytes).next_multiple_of(BLOCK_BYTES);
-    let mut buffer = Vec::<u8>::with_capacity(BLOCK_BYTES + block_bytes);
+    // Spare capacity would need no zeros, but must be cut to whole blocks. glibc cannot reuse the place of such a
+    // buffer for the next one, and the heap would grow.
+    let mut buffer = vec![0_u8; BLOCK_BYTES + block_bytes];
     let padding = buffer.as_ptr().align_offset(BLOCK_BYTES);
-    buffer.resize(padding, 0);
-    // The read fills all spare capacity, which must be whole blocks. If this moved the buffer, the read would fail.
-    buffer.shrink_to(padding + block_bytes);
-    pread(file, spare_capacity(&mut buffer), start - skipped as u64).ok()?;
+    let read_bytes = pread(file, &mut buffer[padding..padding + block_bytes], start - skipped as u64).ok()?;
     let wanted = padding + skipped..padding + skipped + bytes;
-    (wanted.end <= buffer.len()).then(|| Bytes::from(buffer).slice(wanted))
+    (skipped + bytes <= read_bytes).then(|| Bytes::from(buffer).slice(wanted))
 }
 
 #[cfg(test)]
