@@ -249,11 +249,12 @@ impl Assembler {
             };
             let header = *batch.header();
             let is_misindexed = lacks_anchor && header.base_offset() > self.anchor && !header.is_legacy();
+            let segment_start = (!header.is_legacy()).then_some(self.segment.start);
             if !batch.is_crc_valid() {
                 return damage("has a wrong checksum");
             }
             if is_misindexed
-                || next.is_some_and(|next| header.base_offset() < next)
+                || next.or(segment_start).is_some_and(|next| header.base_offset() < next)
                 || !(next.unwrap_or(self.segment.start)..self.segment.end).contains(&header.last_offset())
             {
                 return damage("has offsets that are out of order");
@@ -457,6 +458,16 @@ mod tests {
             let (runs, is_whole) = read(assembler, &log, 1_000, false);
             assert_eq!((is_whole, !runs.is_empty()), (is_intact, is_intact), "{bases:?}");
         }
+    }
+
+    #[test]
+    fn a_first_batch_that_begins_before_its_segment_is_noticed() {
+        let log = [batch(0, 10), batch(3, 10)].concat();
+        let mut readable = readable(5, 5);
+        Arc::get_mut(&mut readable.segment).unwrap().start = Offset(1);
+        let assembler = Assembler::new(&readable, log.len() as u64, Offset(1), None);
+        let (runs, is_whole) = read(assembler, &log, 1_000, false);
+        assert!(!is_whole && runs.is_empty());
     }
 
     #[test]
