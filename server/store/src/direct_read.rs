@@ -7,6 +7,8 @@ use corelane_core::limits::BLOCK_BYTES;
 use rustix::fs::{AtFlags, OFlags, StatxFlags, fcntl_getfl, fcntl_setfl, statx};
 use rustix::io::pread;
 
+use crate::range_buffers::RangeBuffer;
+
 /// `None` if the caller must read through the page cache, which also names the cause of an error.
 pub(crate) fn read(file: &File, start: u64, bytes: usize) -> Option<Bytes> {
     if !has_direct_io(file) {
@@ -28,13 +30,11 @@ fn has_direct_io(file: &File) -> bool {
 fn read_blocks(file: &File, start: u64, bytes: usize) -> Option<Bytes> {
     let skipped = (start % BLOCK_BYTES as u64) as usize;
     let block_bytes = (skipped + bytes).next_multiple_of(BLOCK_BYTES);
-    // Spare capacity would need no zeros, but must be cut to whole blocks. glibc cannot reuse the place of such a
-    // buffer for the next one, and the heap would grow.
-    let mut buffer = vec![0_u8; BLOCK_BYTES + block_bytes];
-    let padding = buffer.as_ptr().align_offset(BLOCK_BYTES);
-    let read_bytes = pread(file, &mut buffer[padding..padding + block_bytes], start - skipped as u64).ok()?;
+    let mut buffer = RangeBuffer::take(BLOCK_BYTES + block_bytes);
+    let padding = buffer.bytes.as_ptr().align_offset(BLOCK_BYTES);
+    let read_bytes = pread(file, &mut buffer.bytes[padding..padding + block_bytes], start - skipped as u64).ok()?;
     let wanted = padding + skipped..padding + skipped + bytes;
-    (skipped + bytes <= read_bytes).then(|| Bytes::from(buffer).slice(wanted))
+    (skipped + bytes <= read_bytes).then(|| buffer.freeze().slice(wanted))
 }
 
 #[cfg(test)]

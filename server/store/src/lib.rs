@@ -9,6 +9,7 @@ mod direct_read;
 mod directory;
 mod lane;
 mod pace;
+mod range_buffers;
 mod s3;
 mod segment;
 #[cfg(test)]
