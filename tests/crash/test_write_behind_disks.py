@@ -140,8 +140,13 @@ def test_a_full_disk_gets_the_blocks_behind_the_logs_back(start_on, file_system,
     ledger.kill_ahead_of_segments(broker, data)
     broker.start()
     assert max(spare_bytes()) > SPARE_BYTES_MAX
-    disk.fill(floor_bytes // 2)
-    until("the reservations are released", lambda: max(spare_bytes()) <= SPARE_BYTES_MAX)
+
+    def are_released():
+        # The blocks of one shard's logs can end the shortage before the other shard has looked.
+        disk.fill(floor_bytes // 2)
+        return max(spare_bytes()) <= SPARE_BYTES_MAX
+
+    until("the reservations are released", are_released)
     disk.free()
     write_until_accepted(broker, ledger)
     ledger.assert_kept(broker)
