@@ -313,6 +313,16 @@ pub(crate) async fn first_of<A, B>(a: impl Future<Output = A>, b: impl Future<Ou
     .await
 }
 
+/// Runs two futures to their ends. The first one is polled first.
+pub(crate) async fn both_of<A, B>(a: impl Future<Output = A>, b: impl Future<Output = B>) -> (A, B) {
+    let mut a = std::pin::pin!(a);
+    let mut b = std::pin::pin!(b);
+    match first_of(a.as_mut(), b.as_mut()).await {
+        Either::First(first) => (first, b.await),
+        Either::Second(second) => (a.await, second),
+    }
+}
+
 /// Runs a number of futures that a client controls, and returns their results in order. Only some exist at a time,
 /// because each takes far more memory than its part of the request.
 /// They begin in turns, so other work may overtake them.

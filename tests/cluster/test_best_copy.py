@@ -167,7 +167,8 @@ def test_the_command_and_the_setting_elect_the_best_running_replica(start):
     assert "unclean election" not in output(cluster)
     assert cluster.corelane("elect", "--unclean", "--topic", "asked") == "Partitions with a new leader: 1\n"
     assert cluster.partition("by-setting").leader_id == -1
-    assert 'forced an unclean leader election of asked-0 user="User:ANONYMOUS"' in output(cluster)
+    entry = 'forced an unclean leader election of asked-0 user="User:ANONYMOUS"'
+    until("the election is audited", lambda: entry in output(cluster))
     assert output(cluster).count("forced an unclean") == 1
 
     setting = "unclean.leader.election.enable=true"

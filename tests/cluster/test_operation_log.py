@@ -10,7 +10,7 @@ from harness.secure_cluster import SecureCluster
 from harness.waiting import until
 
 AFTER = "corelane.self.healing.after.ms"
-LINE = re.compile(r'corelane::operations: (.*) user="User:(.*)" from=127\.0\.0\.1$', re.MULTILINE)
+LINE = re.compile(r'corelane::operations: (.*) user="User:(.*)" from=127\.0\.0\.1 .*result=SUCCESS$', re.MULTILINE)
 
 
 @pytest.fixture(scope="module")
@@ -35,15 +35,17 @@ def check(cluster, line, *actions):
     before = len(logged(cluster))
     done = command(cluster, line)
     assert done.returncode == 0, done
-    assert {(action, "admin") for action in actions} <= set(logged(cluster)[before:])
+    until(line, lambda: {(action, "admin") for action in actions} <= set(logged(cluster)[before:]))
 
 
 def test_each_operation_has_its_user(own):
     turn_on = f"configs alter --broker-defaults --add-config {AFTER}=900000"
     assert "the rights Alter and AlterConfigs" in command(own, turn_on, own.client_properties).stderr
     check(own, "cluster remove 3 --dry-run")
-    assert logged(own) == []
     check(own, turn_on, "turned self-healing on, after 900000 ms")
+    assert [action for action, user in logged(own) if user in ("admin", "alice")] == [
+        "turned self-healing on, after 900000 ms"
+    ]
     check(own, f"configs alter --broker-defaults --delete-config {AFTER}", "turned self-healing off")
     check(own, "cluster maintenance 2", "requested the maintenance of node 2")
     check(own, "cluster maintenance 2 --end", "ended the maintenance of node 2")
@@ -52,10 +54,10 @@ def test_each_operation_has_its_user(own):
     # No copy can finish.
     own.links.refuse(1, 2)
     own.links.refuse(1, 3)
-    moved = ["started the reassignment of t-0, t-1, t-2"]
+    moved = [f"started the reassignment of t-{index}" for index in range(3)]
     moved.append("set the throttle follower.replication.throttled.rate of broker 2 to 5000")
     check(own, "cluster move --from 1 --to 2 --throttle 5000 --no-wait", *moved)
-    check(own, "cluster moves --cancel", "cancelled the reassignment of t-0, t-1, t-2")
+    check(own, "cluster moves --cancel", *(f"cancelled the reassignment of t-{index}" for index in range(3)))
     throttled = "set the throttle corelane.operation.rate to 7"
     check(own, "cluster balance --throttle 7 --no-wait", "started a balance", throttled)
     check(own, "cluster balance --cancel", "cancelled the balance")

@@ -138,7 +138,8 @@ def test_cluster_move_empties_a_disk(broker, disks):
     assert moving["log_dirs"] == {"broker": 1, "from": str(disks[0]), "to": str(disks[1])}
     assert corelane(broker, "cluster", "moves", "--cancel") == "1 partition stays where it was.\n"
     for action in ("started", "cancelled"):
-        assert f'{action} the move between data directories of t-0 user="User:ANONYMOUS"' in broker.log_path.read_text()
+        entry = f'{action} the move between data directories of t-0 user="User:ANONYMOUS"'
+        until_equal(lambda entry=entry: entry in broker.log_path.read_text(), True)
     until_equal(lambda: folders(disks, "t"), [disks[0] / "t-0"])
     begun = time.monotonic()
     assert "Everything is where it should be." in corelane(broker, *move, disks[1], "--throttle", len(RECORDS))

@@ -6,7 +6,7 @@ use super::definition::{ConfigType, Definition, Dynamic, find};
 use super::group_table::{CLIENT_METRICS, GROUP, GroupOverrides};
 use super::queues;
 use super::topic::{TopicOverrides, effective};
-use super::topic_table::TOPIC;
+use super::topic_table::{DELETION_PROTECTION, TOPIC};
 
 /// Where a value comes from; the numbers are those that DescribeConfigs carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +57,7 @@ pub struct ConfigRow {
 }
 
 /// A setting of Kafka 4.4 that acts is shown only where it is set or asked for, so that lists are those of Kafka 4.3.
+/// So is the one topic setting of our own.
 fn shown(
     table: &'static [Definition],
     wanted: Option<&[&str]>,
@@ -67,7 +68,9 @@ fn shown(
     table
         .iter()
         .filter(|definition| !definition.internal && definition.is_offered())
-        .filter(move |definition| !definition.since_4_4 || is_asked || is_set(definition.name))
+        .filter(move |definition| {
+            !(definition.since_4_4 || definition.name == DELETION_PROTECTION) || is_asked || is_set(definition.name)
+        })
         .filter(move |definition| wanted.as_ref().is_none_or(|names| names.iter().any(|name| name == definition.name)))
 }
 
@@ -126,7 +129,7 @@ fn describe_setting(broker: &BrokerConfig, name: &str) -> ConfigRow {
 }
 
 /// Looks a definition up by a name that may have a listener prefix.
-fn definition_of(name: &str) -> Option<&'static Definition> {
+pub(super) fn definition_of(name: &str) -> Option<&'static Definition> {
     let general = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')).map(|(_, rest)| rest);
     let name = general.unwrap_or(name);
     find(BROKER, name).or_else(|| find(THROTTLES, name)).or(name.starts_with(OPERATION.name).then_some(&OPERATION))

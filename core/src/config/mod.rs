@@ -5,6 +5,7 @@
 //! or Kafka does not know it either. A setting is rejected only if ignoring it would affect access control or data.
 
 mod access;
+mod audit;
 mod authorizer;
 mod broker;
 mod broker_table;
@@ -48,6 +49,7 @@ mod unresolved;
 mod web;
 
 pub use access::Access;
+pub use audit::{AuditConfig, is_secret};
 pub use broker::{AppendEngine, BrokerConfig, CORE_DIRECT_NODE_ID_MAX, ConfigError, IoEngine, Notice, NoticeKind};
 pub use broker_table::BROKER;
 pub use cluster::{ClusterConfig, ReplicaFetchConfig};
@@ -92,7 +94,7 @@ pub use streams_groups::InvalidStreamsValue;
 pub use throttled::{ReplicaList, ReplicationRates, ThrottledReplicas};
 pub use tls::{CLUSTER_TRUST_STORE, STORES};
 pub use topic::{InvalidTopicConfig, TopicConfig, TopicOverrides, validate_topic_config, validate_topic_configs};
-pub use topic_table::TOPIC;
+pub use topic_table::{DELETION_PROTECTION, TOPIC};
 pub use unchecked::{last_value, listener_names, listener_protocols};
 pub use web::{CONNECT_PREFIX, WebAccess, WebConfig};
 

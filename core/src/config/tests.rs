@@ -28,7 +28,7 @@ fn overrides(pairs: &[(&str, &str)]) -> TopicOverrides {
 
 #[test]
 fn every_row_is_in_order_and_its_default_is_valid() {
-    for (table, rows) in [(TOPIC, 38), (GROUP, 27 + 5), (CLIENT_METRICS, 3), (BROKER, 379 + 35)] {
+    for (table, rows) in [(TOPIC, 38 + 1), (GROUP, 27 + 5), (CLIENT_METRICS, 3), (BROKER, 379 + 40)] {
         assert_eq!(table.len(), rows);
         assert!(table.windows(2).all(|pair| pair[0].name < pair[1].name));
         for row in table {

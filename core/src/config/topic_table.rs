@@ -1,7 +1,9 @@
-//! Kafka's topic configurations.
+//! Kafka's topic configurations, and one of our own.
 
 use super::broker_table::{PREALLOCATION, SINGLE_NODE};
 use super::definition::{Definition, boolean, double, int, list, long, string};
+
+pub const DELETION_PROTECTION: &str = "corelane.deletion.protection";
 
 /// Every topic configuration, sorted by name.
 pub static TOPIC: &[Definition] = &[
@@ -14,6 +16,7 @@ pub static TOPIC: &[Definition] = &[
         .inherits(&["compression.type"])
         .acts(),
     int("compression.zstd.level").default("3").between(-131_072, 22).inherits(&["compression.zstd.level"]).acts(),
+    boolean(DELETION_PROTECTION).default("false").acts(),
     long("delete.retention.ms").default("86400000").at_least(0).inherits(&["log.cleaner.delete.retention.ms"]).acts(),
     boolean("errors.deadletterqueue.group.enable").default("false").since_4_4().acts(),
     long("file.delete.delay.ms").default("60000").at_least(0).inherits(&["log.segment.delete.delay.ms"]).acts(),

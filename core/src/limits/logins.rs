@@ -8,6 +8,11 @@ pub const LOGIN_MS_MAX: u64 = 10_000;
 /// Time for all steps of a SASL login.
 pub const LOGIN_TOTAL_MS_MAX: u64 = 60_000;
 
+/// Time for which a node closes the connections of a removed password as they appear. A login ends before.
+pub const REVOKED_MS: u64 = 2 * LOGIN_TOTAL_MS_MAX;
+/// The passwords of which it remembers that.
+pub const REVOKED_LOGINS_MAX: usize = 1_024;
+
 /// Time that a client has for the next step of a TLS handshake.
 pub const TLS_HANDSHAKE_MS_MAX: u64 = 10_000;
 

@@ -4,6 +4,7 @@
 //! defect. Names end in their unit and `_MAX`.
 
 mod admin;
+mod audit;
 mod cleanup;
 mod client;
 mod codecs;
@@ -62,6 +63,7 @@ mod transactions;
 mod write_behind;
 
 pub use admin::*;
+pub use audit::*;
 pub use cleanup::*;
 pub use client::*;
 pub use codecs::*;

@@ -55,9 +55,6 @@ pub const HEALING_STEP_MS: u64 = 250;
 /// Each such step may make a plan, so this many partitions lengthen the pause by a millisecond.
 pub const HEALING_PARTITIONS_PER_MS: u64 = 20;
 
-/// Partitions that the log names for one request.
-pub const LOGGED_PARTITIONS_MAX: usize = 10;
-
 /// Bytes of the id of a balance.
 pub const BALANCE_ID_BYTES_MAX: usize = 64;
 

@@ -234,6 +234,8 @@ impl ConfigResourceKind {
     pub const CLIENT_METRICS: Self = Self(16);
     /// A group, by id.
     pub const GROUP: Self = Self(32);
+    /// Ours alone, and never stored: the connections of a user at one broker.
+    pub const CONNECTIONS: Self = Self(127);
 }
 
 impl fmt::Debug for ConfigResourceKind {

@@ -9,6 +9,7 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::http::header::SET_COOKIE;
 use axum::response::{IntoResponse, Response};
+use corelane_audit::{Actor, Protocol};
 
 use crate::failure::{Failure, Result};
 use crate::guard::header;
@@ -44,12 +45,14 @@ pub(crate) async fn log_in(State(console): State<Arc<Console>>, request: Request
 
     let attempt = console.options.attempts.begin(session.user.raw(), &session.password, address, Instant::now());
     let attempt = attempt.map_err(|error| Failure::new(StatusCode::TOO_MANY_REQUESTS, error))?;
+    let actor = || Actor::new(Some(session.user.raw()), address, None);
     if !is_accepted(&console.options, &session).await? {
         attempt.refuse();
-        tracing::info!(user = %session.user, ?address, "login to the console refused");
+        corelane_audit::failed_login(Protocol::Http, actor(), "console");
         return Err(Failure::new(StatusCode::FORBIDDEN, "The user name or the password is wrong."));
     }
     attempt.accept();
+    corelane_audit::login(actor, "console");
 
     let token = console.sessions.lock().await.begin(session)?;
     let cookie = format!("{cookie}={token}; Path=/; HttpOnly; SameSite=Lax{}", if is_https { "; Secure" } else { "" });

@@ -7,6 +7,7 @@
 //! appends them only if the `topic` has not grown meanwhile, and otherwise asks `api` again.
 
 mod api;
+mod audit;
 mod contract;
 mod error;
 mod http;

@@ -10,6 +10,8 @@ use axum::http::header::AUTHORIZATION;
 use axum::http::request::Parts;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use corelane_audit::{Actor, Protocol};
+use corelane_core::security::Principal;
 use corelane_tokio_client::{Attempts, Client, Cluster, LoginError, SessionLogin};
 use ring::digest::{Digest, SHA256, digest};
 use tokio::sync::Semaphore;
@@ -48,12 +50,13 @@ impl Logins {
         }
     }
 
-    pub(crate) async fn client(&self, request: &Parts) -> Result<Client> {
+    /// The client of a request, with the name of its user.
+    pub(crate) async fn client(&self, request: &Parts) -> Result<(Client, String)> {
         if let Some(client) = &self.shared {
-            return Ok(client.clone());
+            return Ok((client.clone(), Principal::anonymous().name.to_string()));
         }
         if let Some(SessionLogin { name, password }) = request.extensions.get() {
-            return self.log_in(name, password).await;
+            return Ok((self.log_in(name, password).await?, name.clone()));
         }
         let text = basic_credentials(&request.headers).unwrap_or_default();
         let (name, password) = text.split_once(':').ok_or_else(|| {
@@ -65,10 +68,13 @@ impl Logins {
         let result = self.log_in(name, password).await;
         match &result {
             Ok(_) => attempt.accept(),
-            Err(error) if error.code == Code::Unauthorized => attempt.refuse(),
+            Err(error) if error.code == Code::Unauthorized => {
+                attempt.refuse();
+                corelane_audit::failed_login(Protocol::Http, Actor::new(Some(name), address, None), "registry");
+            }
             Err(_) => {}
         }
-        result
+        Ok((result?, name.to_owned()))
     }
 
     async fn log_in(&self, name: &str, password: &str) -> Result<Client> {

@@ -5,12 +5,14 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{panic, thread};
 
+use corelane_audit::Actor;
 use corelane_core::base::Offset;
 use corelane_core::record::{Batch, TimestampType};
 use corelane_tokio_client::Client;
 use tokio::sync::Semaphore;
 
 use crate::api::{self, Outcome, Request};
+use crate::audit;
 use crate::error::{Code, Error, Result};
 use crate::limits::{BATCH_BYTES_MAX, LOADED_BYTES_MAX, WARNINGS_MAX, WORKERS_MAX};
 use crate::state::State;
@@ -59,14 +61,14 @@ impl Store {
     }
 
     /// Runs a request as the client's user, and returns the body of the response once its changes are stored.
-    pub(crate) async fn run(&self, client: &Client, request: Request) -> Result<String> {
+    pub(crate) async fn run(&self, client: &Client, actor: &Arc<Actor>, request: Request) -> Result<String> {
         let (topic, request) = (Topic { name: &self.topic, client }, Arc::new(request));
         let mut write_guard = None;
         loop {
             let snapshot = retrying(|| self.catch_up(topic)).await?;
             let position = snapshot.as_ref().map(|snapshot| (snapshot.leader, snapshot.end));
             let state = snapshot.map(|snapshot| snapshot.state).unwrap_or_default();
-            let Outcome { body, records } = self.decide(state, Arc::clone(&request)).await?;
+            let Outcome { body, records } = self.decide(Arc::clone(&state), Arc::clone(&request)).await?;
             if records.is_empty() {
                 return Ok(body);
             }
@@ -81,6 +83,7 @@ impl Store {
             // Deciding and waiting take time. A last look narrows the race with programs that append unconditionally.
             let is_current = retrying(|| self.catch_up(topic)).await?.map(|now| (now.leader, now.end)) == position;
             if is_current && retrying(|| topic.append_at(leader, end, &records)).await? {
+                audit::appended(actor, &state, &records);
                 return Ok(body);
             }
         }

@@ -7,6 +7,7 @@ use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::security::Principal;
 
 use crate::request::Request;
+use crate::request::witness::Resource;
 use crate::shard::calls::ChangeToken;
 use crate::shard::{Shard, ShardSys};
 
@@ -32,18 +33,21 @@ pub(super) fn check_client<S: ShardSys>(shard: &Shard<S>, request: &Request) -> 
 /// Has the controller change a token, and returns its new state.
 pub(super) async fn change<S: ShardSys>(
     shard: &Shard<S>,
+    request: &Request,
     change: TokenChange,
 ) -> Result<DelegationTokenRecord, ErrorCode> {
     if shard.settings.config.token_rules().is_none() {
         return Err(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED);
     }
-    shard.call(shard.sys.control(), ChangeToken(change)).await.map_err(|why| {
+    let token = shard.call(shard.sys.control(), ChangeToken(change)).await.map_err(|why| {
         // The response has no field for a message.
         if why.code() == ErrorCode::POLICY_VIOLATION {
             tracing::warn!(%why, "a delegation token was refused");
         }
         why.code()
-    })?
+    })??;
+    request.witness.note(|facts| facts.resources.push(Resource { name: token.token_id.clone(), is_local: true }));
+    Ok(token)
 }
 
 /// Splits a principal into type and name.

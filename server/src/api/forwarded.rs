@@ -15,7 +15,7 @@ use super::HandlerResult;
 use crate::request::response::{Piece, Response};
 use crate::request::{Request, ServeError};
 use crate::services::Services;
-use crate::shard::calls::Forward;
+use crate::shard::calls::{Forward, ForwardedAnswer};
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Either, first_of};
 
@@ -78,11 +78,16 @@ async fn forward<S: ShardSys>(shard: &Shard<S>, request: &Request, frame: Bytes)
         request.peer.ended().await;
         shard.sys.sleep_until(shard.sys.now().plus_ms(FORWARDED_ORPHAN_MS_MAX)).await;
     };
-    if let Either::First(answered) = first_of(call.as_mut(), gone).await {
-        return answered;
-    }
-    is_orphan.store(true, Ordering::Relaxed);
-    call.await
+    let answered = match first_of(call.as_mut(), gone).await {
+        Either::First(answered) => answered,
+        Either::Second(()) => {
+            is_orphan.store(true, Ordering::Relaxed);
+            call.await
+        }
+    };
+    let Some(ForwardedAnswer { response, is_audited }) = answered? else { return Ok(None) };
+    request.witness.note(|facts| facts.is_delegated = is_audited);
+    Ok(Some(response))
 }
 
 /// After a retriable error or a closed connection, the client itself would take the request to the next controller.

@@ -14,6 +14,7 @@ use corelane_core::remote::METADATA_TOPIC;
 use corelane_core::security::acl::{Operation, ResourceType};
 
 use super::HandlerResult;
+use super::audit;
 use super::metadata_fields::{Broker, PartitionFields, brokers};
 use crate::catalog::{Catalog, Topic};
 use crate::quota::changes;
@@ -220,6 +221,11 @@ async fn create_missing<S: ShardSys>(
     if !missing.is_empty() {
         match services.shard.call(services.shard.sys.control(), AutoCreateTopics(missing.into_iter().collect())).await {
             Ok(answers) => {
+                let actor = audit::actor_of(request);
+                for (name, _) in answers.iter().filter(|(_, outcome)| outcome.is_ok()) {
+                    audit::record_automatic_topic(&actor, name);
+                    services.shard.sys.pace_small_step().await;
+                }
                 let created = answers.iter().filter_map(|(_, outcome)| outcome.as_ref().ok());
                 let partitions = created.map(|topic| usize::try_from(topic.partition_count).unwrap_or(0)).sum();
                 changes::count(&services.quotas, request, partitions).await;

@@ -14,6 +14,7 @@ use crate::task_sync::each_paced;
 const VERSION_WITH_OPERATIONS: i16 = 3;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    request.peer.has_described_groups.set(true);
     let body: DescribeGroupsRequest = request.decode_wide(&services.shard.sys).await?;
     let described = body.groups.into_iter().map(async |group_id| {
         let typed = DescribeGroup(group_id.clone());

@@ -50,7 +50,10 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         let code = if disabled { ErrorCode::TOPIC_DELETION_DISABLED } else { ErrorCode::INVALID_REQUEST };
         failed(code, "delete.topic.enable is false on this broker")
     } else {
-        match shard.call(shard.sys.control(), DeleteTopics(unwanted.clone(), body.timeout_ms)).await {
+        match shard
+            .call(shard.sys.control(), DeleteTopics(unwanted.clone(), body.timeout_ms, request.witness.clone()))
+            .await
+        {
             Ok(deletions) => deletions
                 .into_iter()
                 .map(|deletion| DeletableTopicResult {

@@ -31,6 +31,10 @@ const BROKER_CLIENT_ID_PREFIX: &str = "broker-";
 /// Earlier requests have nearly always posted their markers by the time that a later one has written its own.
 const POSTED_CHECK_INTERVAL_MS: u64 = 1;
 
+pub(super) fn is_of_coordinator(request: &Request) -> bool {
+    request.client_id.as_deref().is_some_and(|id| id.starts_with(BROKER_CLIENT_ID_PREFIX))
+}
+
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let shard = &services.shard;
     let access = services.security.access(request);
@@ -58,7 +62,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     });
     // Replication may stall. A coordinator gets a short wait, because it retries and other markers share its request.
     // An operator's tool does not retry.
-    let is_coordinator = request.client_id.as_deref().is_some_and(|id| id.starts_with(BROKER_CLIENT_ID_PREFIX));
+    let is_coordinator = is_of_coordinator(request);
     let wait_ms = if is_coordinator { COORDINATOR_MARKER_WAIT_MS } else { MARKER_WAIT_MS_MAX };
     let times = shard.settings.config.takes_members().then(|| MarkerTimes {
         deadline: shard.sys.now().plus_ms(wait_ms),

@@ -13,9 +13,9 @@ use corelane_core::protocol::wire::KafkaString;
 use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::security::acl::Operation;
 
-use super::operation_log::log_setting;
 use super::{HandlerResult, forwarded, renewal};
 use crate::request::Request;
+use crate::request::witness;
 use crate::security::words;
 use crate::services::Services;
 use crate::shard::calls::AlterConfigs;
@@ -49,7 +49,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         name_node(shard, request, resource.resource_type, &mut resource.resource_name);
     }
     let others = command.resources.len();
-    let before = shard.catalog();
+    note_resources(shard, request, body.resources.iter().map(|it| (it.resource_type, &it.resource_name)), &denied);
     let mut of_others = match others {
         0 if !denied.is_empty() => Vec::new(),
         _ if shard.forwards_changes() => {
@@ -61,7 +61,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             });
             in_order(&answered, command.resources.into_iter().map(|it| (it.resource_type, it.resource_name)))
         }
-        _ => outcomes(shard.call(shard.sys.control(), AlterConfigs(command)).await, others),
+        _ => outcomes(shard.call(shard.sys.control(), AlterConfigs(command, request.witness.clone())).await, others),
     }
     .into_iter();
     let answers = body.resources.iter().zip(denied);
@@ -79,19 +79,6 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         resource_name: resource.resource_name.clone(),
     });
     let responses: Vec<_> = collect_paced(&services.shard.sys, responses).await;
-    for (resource, response) in body.resources.iter().zip(&responses) {
-        let is_of_brokers = ConfigResourceKind(resource.resource_type) == ConfigResourceKind::BROKER;
-        if is_of_brokers && response.error_code.is_none() && !body.validate_only {
-            for config in &resource.configs {
-                shard.sys.pace().await;
-                // Tools write back all settings that they have read.
-                let value = config.value.as_deref();
-                if !resource.resource_name.is_empty() || before.image.operations().get(&config.name) != value {
-                    log_setting(request, before.image.operations(), &resource.resource_name, &config.name, value);
-                }
-            }
-        }
-    }
     request.respond_wide(&services.shard.sys, AlterConfigsResponse { responses, ..Default::default() }).await
 }
 
@@ -157,6 +144,22 @@ pub(super) fn name_node<S: ShardSys>(shard: &Shard<S>, request: &Request, kind: 
     if matches!(ConfigResourceKind(kind), ConfigResourceKind::BROKER | ConfigResourceKind::BROKER_LOGGER) {
         *name = shard.view(request.origin).node_name(name).into();
     }
+}
+
+/// Tells the audit log which resources the controllers do not get.
+pub(super) fn note_resources<'a, S: ShardSys>(
+    shard: &Shard<S>,
+    request: &Request,
+    resources: impl Iterator<Item = (i8, &'a KafkaString)>,
+    denied: &[Option<Outcome>],
+) {
+    let resources = resources.zip(denied).map(|((kind, name), denied)| {
+        let mut name = name.clone();
+        name_node(shard, request, kind, &mut name);
+        let is_logger = ConfigResourceKind(kind) == ConfigResourceKind::BROKER_LOGGER;
+        witness::Resource { name, is_local: is_logger || denied.is_some() }
+    });
+    request.witness.note(|facts| facts.resources = resources.collect());
 }
 
 type Resource = (i8, KafkaString);

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use corelane_audit::Entry;
 use corelane_core::base::PartitionIndex;
 use corelane_core::limits::{PREFERRED_DIRECTORIES_MAX, TOPIC_NAME_BYTES_MAX};
 use corelane_core::protocol::ErrorCode;
@@ -12,8 +13,7 @@ use corelane_core::protocol::messages::alter_replica_log_dirs_response::{
 use corelane_core::protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 use corelane_core::security::acl::Operation;
 
-use super::HandlerResult;
-use super::operation_log::Partitions;
+use super::{HandlerResult, audit};
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
@@ -26,9 +26,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let catalog = shard.catalog();
     let directories = shard.directories();
     let mut refusal = None;
-    let mut started = Partitions::default();
-    let mut cancelled = Partitions::default();
-    let mut outcome = async |topic: &str, index: PartitionIndex, target: DiskId| {
+    let actor = audit::actor_of(request);
+    let mut outcome = async |topic: &str, index: PartitionIndex, target: DiskId, verb: &mut Option<&'static str>| {
         let name = (topic.to_owned(), index);
         let key = catalog.topic_by_name(topic).map(|known| PartitionKey { topic: known.image.id, index });
         let pending = key.and_then(|key| shard.node().storage.moves.pending(key));
@@ -45,8 +44,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             let answer = match shard.move_log(key, target, None).await {
                 Ok(()) if stays => Some(ErrorCode::NONE),
                 Ok(()) => {
-                    let list = if cancels { &mut cancelled } else { &mut started };
-                    list.add(topic, index.0);
+                    *verb = Some(if cancels { "cancelled" } else { "started" });
                     Some(ErrorCode::NONE)
                 }
                 Err(MoveError::NotHere) => None,
@@ -79,19 +77,32 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for index in &topic.partitions {
                 shard.sys.pace_small_step().await;
+                let key = catalog
+                    .image
+                    .topic_id(&topic.name)
+                    .map(|topic| PartitionKey { topic, index: PartitionIndex(*index) });
+                let source = key.and_then(|key| shard.node().storage.locations.get(key).directory);
+                let mut verb = None;
                 let error = match target {
                     _ if allowed.is_err() => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
                     _ if topic.name.len() > TOPIC_NAME_BYTES_MAX => ErrorCode::INVALID_TOPIC_EXCEPTION,
                     None => ErrorCode::LOG_DIR_NOT_FOUND,
-                    Some((target, _)) => outcome(&topic.name, PartitionIndex(*index), target).await,
+                    Some((target, _)) => outcome(&topic.name, PartitionIndex(*index), target, &mut verb).await,
                 };
+                let old = source.map(|it| directories[it].path.to_string_lossy());
+                let mut entry = Entry::new("move replica", &topic.name)
+                    .key(&index.to_string())
+                    .values(old.as_deref(), Some(&directory.path));
+                if let Some(verb) = verb {
+                    entry =
+                        entry.summary(&format!("{verb} the move between data directories of {}-{index}", topic.name));
+                }
+                audit::record(&actor, entry, Some(error));
                 partitions.push(AlterReplicaLogDirPartitionResult { partition_index: *index, error_code: error });
             }
             results.push(AlterReplicaLogDirTopicResult { topic_name: topic.name.clone(), partitions });
         }
     }
-    started.log(request, "started the move between data directories of");
-    cancelled.log(request, "cancelled the move between data directories of");
     let has = |code: ErrorCode| results.iter().flat_map(|topic| &topic.partitions).any(|it| it.error_code == code);
     if has(ErrorCode::POLICY_VIOLATION) {
         tracing::warn!(

@@ -34,28 +34,29 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     drop(in_order);
     let too_much = take_throttled(services, request, &mut body).await;
     let body = Arc::new(body);
-    let mut results = match services.shard.call(sys.control(), CreatePartitions(Arc::clone(&body))).await {
-        Ok(answers) => {
-            let results = answers.into_iter().map(|(name, outcome)| CreatePartitionsTopicResult {
-                name: name.into(),
-                error_code: outcome.as_ref().err().map_or(ErrorCode::NONE, |error| error.code),
-                // Kafka gives no message for an unknown topic. Clients replace null by their own.
-                error_message: outcome
-                    .err()
-                    .filter(|error| error.code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
-                    .map(|error| error.message.into()),
-            });
-            collect_paced(sys, results).await
-        }
-        Err(why) => {
-            let failed = body.topics.iter().map(|topic| CreatePartitionsTopicResult {
-                name: topic.name.clone(),
-                error_code: why.code(),
-                error_message: Some(why.to_string().into()),
-            });
-            collect_paced(sys, failed).await
-        }
-    };
+    let mut results =
+        match services.shard.call(sys.control(), CreatePartitions(Arc::clone(&body), request.witness.clone())).await {
+            Ok(answers) => {
+                let results = answers.into_iter().map(|(name, outcome)| CreatePartitionsTopicResult {
+                    name: name.into(),
+                    error_code: outcome.as_ref().err().map_or(ErrorCode::NONE, |error| error.code),
+                    // Kafka gives no message for an unknown topic. Clients replace null by their own.
+                    error_message: outcome
+                        .err()
+                        .filter(|error| error.code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+                        .map(|error| error.message.into()),
+                });
+                collect_paced(sys, results).await
+            }
+            Err(why) => {
+                let failed = body.topics.iter().map(|topic| CreatePartitionsTopicResult {
+                    name: topic.name.clone(),
+                    error_code: why.code(),
+                    error_message: Some(why.to_string().into()),
+                });
+                collect_paced(sys, failed).await
+            }
+        };
     results.extend(denied.iter().map(|topic| CreatePartitionsTopicResult {
         name: topic.name.clone(),
         error_code: ErrorCode::TOPIC_AUTHORIZATION_FAILED,
@@ -96,7 +97,8 @@ async fn take_throttled<S: ShardSys>(
     let topics = collect_paced(&services.shard.sys, body.topics.iter().cloned()).await;
     let tried = CreatePartitionsRequest { topics, validate_only: true, ..*body };
     let shard = &services.shard;
-    let Ok(answers) = shard.call(shard.sys.control(), CreatePartitions(Arc::new(tried))).await else {
+    let Ok(answers) = shard.call(shard.sys.control(), CreatePartitions(Arc::new(tried), Default::default())).await
+    else {
         return Vec::new();
     };
     let catalog = shard.catalog();

@@ -35,7 +35,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
                 renewers: renewers.collect(),
                 lifetime_ms: body.max_lifetime_ms,
             };
-            change(shard, create).await
+            change(shard, request, create).await
         }
         Err(code) => Err(code),
     };

@@ -17,7 +17,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         Ok(()) if shard.forwards_changes() => return forwarded::serve(services, request).await,
         Ok(()) => {
             let by = request.peer.principal().to_string().into();
-            change(shard, TokenChange::Renew { hmac: body.hmac, by, period_ms: body.renew_period_ms }).await
+            change(shard, request, TokenChange::Renew { hmac: body.hmac, by, period_ms: body.renew_period_ms }).await
         }
         Err(code) => Err(code),
     };

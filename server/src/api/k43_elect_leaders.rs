@@ -1,6 +1,5 @@
 //! ElectLeaders: has the controller elect the preferred leaders of partitions, or leaders that are not in sync.
 
-use corelane_control::controller::{PREFERRED, UNCLEAN};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use corelane_core::protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
@@ -8,7 +7,6 @@ use corelane_core::protocol::wire::KafkaString;
 use corelane_core::security::acl::Operation;
 
 use super::HandlerResult;
-use super::operation_log::Partitions;
 use crate::request::Request;
 use crate::security::words;
 use crate::services::Services;
@@ -23,25 +21,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         return request.respond(&refused(body, request.version, code, &words(code).into()));
     }
     let decided = services.shard.decide(body.clone(), request.version).await;
-    if let Ok(response) = &decided {
-        log(request, body.election_type, response);
-    }
     request.respond(&decided.unwrap_or_else(|why| refused(body, request.version, why.code(), &why.to_string().into())))
-}
-
-fn log(request: &Request, election_type: i8, response: &ElectLeadersResponse) {
-    let action = match election_type {
-        PREFERRED => "elected the preferred leader of",
-        UNCLEAN => "forced an unclean leader election of",
-        _ => return,
-    };
-    let mut elected = Partitions::default();
-    for topic in &response.replica_election_results {
-        for result in topic.partition_result.iter().filter(|it| it.error_code.is_none()) {
-            elected.add(&topic.topic, result.partition_id);
-        }
-    }
-    elected.log(request, action);
 }
 
 /// The response to a request that is rejected as a whole. Each named partition repeats the error.

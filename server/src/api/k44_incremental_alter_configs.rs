@@ -13,9 +13,8 @@ use corelane_core::protocol::messages::{IncrementalAlterConfigsRequest, Incremen
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
 
-use super::k33_alter_configs::{dead_letter_error, denied, in_order, log_idle, name_node, outcomes};
-use super::operation_log::log_setting;
-use super::{HandlerResult, forwarded, renewal};
+use super::k33_alter_configs::{dead_letter_error, denied, in_order, log_idle, name_node, note_resources, outcomes};
+use super::{HandlerResult, forwarded, k44_disconnect, renewal};
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
@@ -24,6 +23,13 @@ use crate::task_sync::collect_paced;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let (body, place) = request.decode_in_order::<IncrementalAlterConfigsRequest>(&services.shard.sys).await?;
+    if let [resource] = &body.resources[..]
+        && ConfigResourceKind(resource.resource_type) == ConfigResourceKind::CONNECTIONS
+        && !(body.validate_only || services.shard.is_control())
+    {
+        drop(place);
+        return k44_disconnect::serve(services, request, resource).await;
+    }
     let mut place = Some(place);
     let shard = &services.shard;
     let mut denied =
@@ -60,7 +66,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         command.resources.extract_if(.., |resource| is_logger(resource.resource_type)).collect();
     let others = command.resources.len();
     let validate_only = command.validate_only;
-    let before = shard.catalog();
+    note_resources(shard, request, body.resources.iter().map(|it| (it.resource_type, &it.resource_name)), &denied);
     let mut of_others = match others {
         0 if !body.resources.is_empty() => Vec::new(),
         _ if shard.forwards_changes() => {
@@ -72,7 +78,10 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             });
             in_order(&answered, command.resources.into_iter().map(|it| (it.resource_type, it.resource_name)))
         }
-        _ => outcomes(shard.call(shard.sys.control(), IncrementalAlterConfigs(command)).await, others),
+        _ => outcomes(
+            shard.call(shard.sys.control(), IncrementalAlterConfigs(command, request.witness.clone())).await,
+            others,
+        ),
     }
     .into_iter();
     // Only this node's id is a valid resource name.
@@ -103,17 +112,6 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         }
     });
     let responses: Vec<_> = collect_paced(&services.shard.sys, responses).await;
-    for (resource, response) in body.resources.iter().zip(&responses) {
-        let is_of_brokers = ConfigResourceKind(resource.resource_type) == ConfigResourceKind::BROKER;
-        if is_of_brokers && response.error_code.is_none() && !body.validate_only {
-            for config in &resource.configs {
-                shard.sys.pace().await;
-                let is_deleted = ConfigOperation::from_number(config.config_operation, None) == ConfigOperation::Delete;
-                let value = config.value.as_deref().filter(|_| !is_deleted);
-                log_setting(request, before.image.operations(), &resource.resource_name, &config.name, value);
-            }
-        }
-    }
     request.respond_wide(&services.shard.sys, IncrementalAlterConfigsResponse { responses, ..Default::default() }).await
 }
 

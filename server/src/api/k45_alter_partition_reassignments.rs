@@ -8,7 +8,6 @@ use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
 
 use super::HandlerResult;
-use super::operation_log::Partitions;
 use crate::request::Request;
 use crate::security::words;
 use crate::services::Services;
@@ -25,24 +24,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         *id = view.node(*id);
     }
     let decided = services.shard.decide(body.clone(), request.version).await;
-    if let Ok(response) = &decided {
-        log(request, &body, response);
-    }
     request.respond(&decided.unwrap_or_else(|why| refused(body, why.code(), why.to_string().into())))
-}
-
-/// The controller answers in the order of the request.
-fn log(request: &Request, body: &AlterPartitionReassignmentsRequest, response: &AlterPartitionReassignmentsResponse) {
-    let mut started = Partitions::default();
-    let mut cancelled = Partitions::default();
-    for (topic, answers) in body.topics.iter().zip(&response.responses) {
-        for (wanted, _) in topic.partitions.iter().zip(&answers.partitions).filter(|it| it.1.error_code.is_none()) {
-            let list = if wanted.replicas.is_some() { &mut started } else { &mut cancelled };
-            list.add(&topic.name, wanted.partition_index);
-        }
-    }
-    started.log(request, "started the reassignment of");
-    cancelled.log(request, "cancelled the reassignment of");
 }
 
 /// The response to a request that is rejected as a whole. Each named partition repeats the error.

@@ -25,7 +25,10 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         Err(code) => refuse_all(&body, code, words(code)),
         Ok(()) => {
             let mut answers = take_unresolvable(&services.shard, &mut body).await;
-            let altered = services.shard.call(services.shard.sys.control(), AlterClientQuotas(body.clone())).await;
+            let altered = services
+                .shard
+                .call(services.shard.sys.control(), AlterClientQuotas(body.clone(), request.witness.clone()))
+                .await;
             answers.extend(altered.unwrap_or_else(|why| refuse_all(&body, why.code(), &why.to_string())));
             answers
         }

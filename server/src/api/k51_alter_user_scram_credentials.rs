@@ -24,7 +24,10 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let may_alter = services.security.access(request).cluster(Operation::ALTER);
     let answers = match may_alter {
         Err(code) => refuse_all(&shard.sys, &body, ApiError::new(code, words(code))).await,
-        Ok(()) => match shard.call(shard.sys.control(), AlterScramCredentials(Arc::clone(&body))).await {
+        Ok(()) => match shard
+            .call(shard.sys.control(), AlterScramCredentials(Arc::clone(&body), request.witness.clone()))
+            .await
+        {
             Ok(answers) => answers,
             Err(why) => refuse_all(&shard.sys, &body, ApiError::new(why.code(), why.to_string())).await,
         },

@@ -4,7 +4,7 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, operation_log};
+use super::HandlerResult;
 use crate::request::Request;
 use crate::security::words;
 use crate::services::Services;
@@ -28,8 +28,5 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         return request.respond(&refused(ErrorCode::INVALID_REQUEST, message));
     }
     let decided = shard.decide(UnregisterBrokerRequest { broker_id }, request.version).await;
-    if decided.as_ref().is_ok_and(|response| response.error_code.is_none()) {
-        operation_log::log(request, format_args!("unregistered broker {broker_id}"));
-    }
     request.respond(&decided.unwrap_or_else(|why| refused(why.code(), why.to_string())))
 }

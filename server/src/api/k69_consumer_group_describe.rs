@@ -14,6 +14,7 @@ use crate::shard::ShardSys;
 use crate::task_sync::each_paced;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    request.peer.has_described_groups.set(true);
     let body: ConsumerGroupDescribeRequest = request.decode_wide(&services.shard.sys).await?;
     let is_served = coordinator::has_consumer_protocol(&services.shard.catalog());
     let access = &services.security.access(request);

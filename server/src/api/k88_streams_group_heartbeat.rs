@@ -13,6 +13,7 @@ use corelane_core::protocol::messages::{CreateTopicsRequest, StreamsGroupHeartbe
 use corelane_core::protocol::{ApiError, ApiKey, ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
 
+use super::audit;
 use super::{HandlerResult, coordinator, forwarded, k19_create_topics, membership};
 use crate::catalog::Catalog;
 use crate::request::Request;
@@ -123,7 +124,12 @@ async fn create<S: ShardSys>(
     let results = if services.shard.forwards_changes() {
         forwarded::send(&services.shard, &request, &body).await.map(|response| response.topics)
     } else {
-        Ok(k19_create_topics::create(&services, &request, body, None).await)
+        let results = k19_create_topics::create(&services, &request, body, None).await;
+        let actor = audit::actor_of(&request);
+        for created in results.iter().filter(|it| it.error_code.is_none()) {
+            audit::record_automatic_topic(&actor, &created.name);
+        }
+        Ok(results)
     };
     let mut reasons = BTreeMap::new();
     for it in results.iter().flatten() {

@@ -9,6 +9,7 @@
 //! not call a data shard.
 
 mod acls;
+mod audit;
 mod by_owner;
 mod controller_listener;
 mod coordinator;
@@ -61,6 +62,7 @@ mod k40_expire_delegation_token;
 mod k41_describe_delegation_token;
 mod k42_delete_groups;
 mod k43_elect_leaders;
+mod k44_disconnect;
 mod k44_incremental_alter_configs;
 mod k45_alter_partition_reassignments;
 mod k46_list_partition_reassignments;
@@ -95,7 +97,6 @@ mod k92_delete_share_group_offsets;
 mod membership;
 mod metadata_fields;
 mod offset_topics;
-mod operation_log;
 mod peer_queries;
 mod renewal;
 mod share_requests;
@@ -333,6 +334,13 @@ const fn is_cold(key: ApiKey, is_controller: bool) -> bool {
 
 /// Serves one request.
 pub(crate) fn serve<S: ShardSys>(services: Rc<Services<S>>, request: Request) -> Serving<S> {
+    match audit::describer(&services, &request) {
+        Some(describe) => audit::serve(services, request, describe, meter),
+        None => meter(services, request),
+    }
+}
+
+fn meter<S: ShardSys>(services: Rc<Services<S>>, request: Request) -> Serving<S> {
     if !services.quotas.are_set() {
         return handle(services, request);
     }

@@ -10,6 +10,7 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use corelane_control::controller::protects_and_audits;
 use corelane_core::limits::{
     FORWARDED_AGAIN_BYTES_MAX, FORWARDED_HOLD_MS_MAX, FORWARDED_MS_MAX, FORWARDING_CHANNELS_MAX,
 };
@@ -20,7 +21,7 @@ use corelane_core::protocol::messages::{AllocateProducerIdsRequest, EnvelopeRequ
 use super::controllers::{ControllerChannel, Sent};
 use super::membership::Cluster;
 use crate::inter_node::channel::within;
-use crate::shard::calls::Forward;
+use crate::shard::calls::{Forward, ForwardedAnswer};
 use crate::shard::errors::ChangeError;
 use crate::shard::errors::Changed;
 use crate::shard::{Shard, ShardSys};
@@ -90,7 +91,7 @@ impl<S: ShardSys> Cluster<S> {
     pub(crate) async fn forward(
         &self,
         Forward(request_data, client, principal, is_orphan): Forward,
-    ) -> Result<Option<Bytes>, ErrorCode> {
+    ) -> Result<Option<ForwardedAnswer>, ErrorCode> {
         let client_host_address = match client {
             IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
             IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
@@ -103,10 +104,14 @@ impl<S: ShardSys> Cluster<S> {
             ErrorCode::REQUEST_TIMED_OUT
         })?;
         let Some(response) = response else { return Ok(None) };
-        match response.error_code {
-            ErrorCode::NONE => response.response_data.map(Some).ok_or(ErrorCode::UNKNOWN_SERVER_ERROR),
-            error => Err(error),
+        if !response.error_code.is_none() {
+            return Err(response.error_code);
         }
+        let is_audited = self.quorum.leader.get().is_ok_and(|it| protects_and_audits(&self.quorum.committed(), it.id));
+        Ok(Some(ForwardedAnswer {
+            response: response.response_data.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?,
+            is_audited,
+        }))
     }
 
     /// Requests a block of producer ids for this broker.

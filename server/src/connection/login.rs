@@ -11,6 +11,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use corelane_audit::{Actor, Protocol};
 use corelane_core::base::Timestamp;
 use corelane_core::config::SaslConfig;
 use corelane_core::limits::{LOGIN_MS_MAX, LOGIN_TOTAL_MS_MAX};
@@ -169,6 +170,8 @@ impl<S: ShardSys> Login<'_, S> {
         let enabled = self.sasl.mechanisms.keys().map(|mechanism| mechanism.name());
         let chosen = Mechanism::parse(&name).and_then(|known| Some((known, *self.sasl.mechanisms.get(&known)?)));
         let Some((mechanism, reauth_ms)) = chosen else {
+            let actor = Actor::new(None, Some(self.peer.origin.peer), handshake.client_id.as_deref());
+            corelane_audit::failed_login(Protocol::Kafka, actor, &name);
             self.pause().await;
             let answer = k17_sasl_handshake::answer(&handshake, ErrorCode::UNSUPPORTED_SASL_MECHANISM, enabled);
             self.respond(&handshake, answer.map_err(malformed)?).await;
@@ -184,6 +187,8 @@ impl<S: ShardSys> Login<'_, S> {
         }
 
         let mut exchange = Exchange::new(mechanism, self.shard.random_bits());
+        let mut claimed = None;
+        let actor = |user: Option<&str>| Actor::new(user, Some(self.peer.origin.peer), handshake.client_id.as_deref());
         loop {
             // Since version 1 of the handshake, tokens are in requests.
             let (token, request) = if handshake.version == 0 {
@@ -195,6 +200,7 @@ impl<S: ShardSys> Login<'_, S> {
                 }
                 (k36_sasl_authenticate::token(&request).map_err(malformed)?, Some(request))
             };
+            claimed = claimed.or_else(|| exchange.claimed_name(&token));
             let outcome = self.step(mechanism, &mut exchange, &token).await;
             let outcome = outcome.and_then(|step| self.check_same_principal(step));
             let (token, done) = match outcome {
@@ -203,6 +209,7 @@ impl<S: ShardSys> Login<'_, S> {
                     (token, Some((principal, self.lifetime_ms(reauth_ms, ends_at))))
                 }
                 Err(Refusal { client_message, reason }) => {
+                    corelane_audit::failed_login(Protocol::Kafka, actor(claimed.as_deref()), mechanism.name());
                     self.pause().await;
                     if let Some((request, client_message)) = request.as_ref().zip(client_message) {
                         self.respond(
@@ -231,6 +238,7 @@ impl<S: ShardSys> Login<'_, S> {
                 }
             }
             if let Some((principal, _)) = done {
+                corelane_audit::login(|| actor(Some(&principal.name)), mechanism.name());
                 let ends_at = lifetime_ms.map(|ms| self.shard.sys.now().plus_ms(ms));
                 return Ok((principal, LoginSession { mechanism, ends_at, renewed_at: None }));
             }

@@ -32,9 +32,9 @@ use self::responses::ResponseQueue;
 use self::table::Connections;
 use crate::request::handover::Handover;
 use crate::request::peer::{Origin, Peer};
-use crate::shard::ShardSys;
 use crate::shard::calls::Mail;
 use crate::shard::topology::FIRST_SHARD;
+use crate::shard::{Shard, ShardSys};
 use crate::sys::{Class, Flow};
 use crate::transport::Transport;
 use crate::transport::encrypted::HandshakeError;
@@ -91,7 +91,11 @@ pub(crate) fn adopt<S: ShardSys>(connections: &Rc<Connections<S>>, handover: Han
                         Err(end) => Err(end),
                     };
                     match greeted {
+                        Ok((peer, _)) if is_revoked(&this.shard, &peer) => {
+                            finish(&responses, End::Broker("its password was removed".to_owned())).await;
+                        }
                         Ok((peer, received)) => {
+                            responses.peer.replace(Rc::downgrade(&peer));
                             peer.share_sessions.replace(share_sessions);
                             let requests = RequestReader::new(
                                 &this,
@@ -176,6 +180,14 @@ async fn log_in<S: ShardSys>(
     client.set_software(peer.software());
     client.informed_at.set(peer.informed_at.get());
     Ok((Rc::new(client), received))
+}
+
+/// Whether `users remove --disconnect` has missed this connection during its login or a move.
+fn is_revoked<S: ShardSys>(shard: &Shard<S>, peer: &Peer) -> bool {
+    peer.password().filter(|_| !shard.is_control()).is_some_and(|(user, hash)| {
+        shard.newest_catalog().image.scram_credential(user, hash).is_none()
+            && shard.node().revoked_logins.contains(user, hash, shard.sys.now())
+    })
 }
 
 /// Serves a connection until it ends or moves. Returns the destination of a move.

@@ -10,7 +10,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
 use corelane_core::base::Monotonic;
@@ -22,6 +22,7 @@ use super::liveness::Liveness;
 use crate::counters::latency::{Stage, Stages};
 use crate::counters::requests::Requests;
 use crate::request::memory_budget::ResponseMemory;
+use crate::request::peer::Peer;
 use crate::request::response::Response;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::Signal;
@@ -75,6 +76,8 @@ pub(crate) struct ResponseQueue<S: ShardSys> {
     /// Raised when responses have left the queue, and at the end.
     progress: Signal,
     pub(crate) liveness: Liveness,
+    /// The client, once it has logged in.
+    pub(super) peer: RefCell<Weak<Peer>>,
 }
 
 impl<S: ShardSys> ResponseQueue<S> {
@@ -96,6 +99,7 @@ impl<S: ShardSys> ResponseQueue<S> {
             is_closed: Cell::new(false),
             progress: Signal::default(),
             liveness,
+            peer: RefCell::default(),
         })
     }
 

@@ -14,6 +14,7 @@ use corelane_core::limits::{
     FRAME_CHECK_INTERVAL_MS, LOGIN_MEMORY_BYTES_MAX, RESERVE_MEMORY_DIVISOR, SPARE_BUFFER_BYTES_MAX,
 };
 use corelane_core::protocol::ApiKey;
+use corelane_core::security::sasl::Hash;
 
 use super::adopt;
 use super::placement::Placement;
@@ -21,6 +22,7 @@ use super::responses::ResponseQueue;
 use super::spare_buffers::SpareBuffers;
 use crate::request::handover::Handover;
 use crate::request::memory_budget::requests::RequestBudget;
+use crate::request::peer::Origin;
 use crate::services::Services;
 use crate::shard::calls::Mail;
 use crate::shard::{Shard, ShardSys};
@@ -164,6 +166,30 @@ impl<S: ShardSys> Connections<S> {
             }
             self.shard.sys.pace().await;
         }
+    }
+
+    /// Closes the connections that have logged in by these passwords, and counts them. Those of followers stay, and so
+    /// does the one that asks.
+    pub(crate) async fn close_revoked(&self, user: &str, hashes: &[Hash], asker: Origin) -> [usize; 2] {
+        let serving: Vec<Rc<ResponseQueue<S>>> = self.serving.borrow().values().cloned().collect();
+        let [mut closed, mut followers] = [0; 2];
+        for responses in serving {
+            let peer = responses.peer.borrow().upgrade().filter(|peer| {
+                let asks = (peer.origin.peer, peer.origin.port) == (asker.peer, asker.port);
+                let has_password = peer.password().is_some_and(|(name, hash)| name == user && hashes.contains(&hash));
+                has_password && !asks && !responses.is_closed()
+            });
+            match peer.map(|peer| peer.is_follower.get()) {
+                Some(true) => followers += 1,
+                Some(false) => {
+                    responses.close();
+                    closed += 1;
+                }
+                None => {}
+            }
+            self.shard.sys.pace_small_step().await;
+        }
+        [closed, followers]
     }
 
     /// Ends every connection once its requests are answered.

@@ -21,6 +21,7 @@ use corelane_core::security::acl::Acl;
 
 use crate::cluster::membership::Cluster;
 use crate::metadata::internal_topics;
+use crate::request::witness::Witness;
 use crate::settings::Settings;
 use crate::shard::calls::{
     AlterClientQuotas, AlterConfigs, AlterScramCredentials, AutoCreateTopics, ChangeToken, CreateAcls,
@@ -77,15 +78,25 @@ pub(crate) trait Change<S: ShardSys>: Send + Sync + 'static {
         0
     }
 
+    /// Learns the state that the change replaces.
+    fn witness(&self) -> Option<&Witness> {
+        None
+    }
+
     /// Returns the records that make the change, and the outcome.
     ///
     /// # Errors
     /// The change is rejected as a whole.
     fn decide(&self, inputs: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>>;
 
-    /// Decides, and refuses growth beyond the totals of the metadata.
+    /// Decides, and refuses growth beyond the totals of the metadata, and a protection that a voter would ignore.
     fn decide_within_totals(&self, inputs: &Inputs, context: &Context<'_>) -> Changed<Decided<Self::Outcome>> {
+        if let Some(witness) = self.witness() {
+            witness.note(|facts| facts.image = Some(Arc::new(context.image.clone())));
+        }
         let (records, outcome) = self.decide(inputs, context.image)?;
+        controller::check_protecting_voters(context.image, inputs.broker.node_id, &inputs.members, &records)
+            .map_err(ChangeError::Rejected)?;
         if !Self::IGNORES_TOTALS {
             controller::check_totals(context.image, &records, context.config).map_err(ChangeError::Rejected)?;
         }
@@ -230,6 +241,10 @@ impl<S: ShardSys> Change<S> for DeleteTopics {
         self.1
     }
 
+    fn witness(&self) -> Option<&Witness> {
+        Some(&self.2)
+    }
+
     fn decide(&self, _: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         let unwanted = self.0.iter().map(|(name, id)| TopicToDelete { name: name.as_deref(), id: *id });
         decided(controller::delete_topics(image, &unwanted.collect::<Vec<_>>()))
@@ -247,8 +262,12 @@ impl<S: ShardSys> Change<S> for CreatePartitions {
         self.0.timeout_ms
     }
 
+    fn witness(&self) -> Option<&Witness> {
+        Some(&self.1)
+    }
+
     fn decide(&self, inputs: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
-        let Self(request) = self;
+        let Self(request, _) = self;
         let wanted = request.topics.iter().map(|topic| NewPartitions {
             name: &topic.name,
             partition_count: topic.count,
@@ -270,8 +289,12 @@ impl<S: ShardSys> Change<S> for AlterConfigs {
         self.0.validate_only
     }
 
+    fn witness(&self) -> Option<&Witness> {
+        Some(&self.1)
+    }
+
     fn decide(&self, inputs: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
-        let Self(request) = self;
+        let Self(request, _) = self;
         let wanted = request.resources.iter().map(|resource| ConfigAlteration {
             resource: config_resource(resource.resource_type, &resource.resource_name),
             operations: resource
@@ -294,8 +317,12 @@ impl<S: ShardSys> Change<S> for IncrementalAlterConfigs {
         self.0.validate_only
     }
 
+    fn witness(&self) -> Option<&Witness> {
+        Some(&self.1)
+    }
+
     fn decide(&self, inputs: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
-        let Self(request) = self;
+        let Self(request, _) = self;
         let wanted = request.resources.iter().map(|resource| ConfigAlteration {
             resource: config_resource(resource.resource_type, &resource.resource_name),
             operations: resource
@@ -360,6 +387,10 @@ impl<S: ShardSys> Change<S> for UpdateFeatures {
 impl<S: ShardSys> Change<S> for AlterScramCredentials {
     type Outcome = Vec<(KafkaString, Result<(), ApiError>)>;
 
+    fn witness(&self) -> Option<&Witness> {
+        Some(&self.1)
+    }
+
     fn decide(&self, _: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         decided(controller::alter_scram_credentials(image, &self.0))
     }
@@ -372,8 +403,12 @@ impl<S: ShardSys> Change<S> for AlterClientQuotas {
         self.0.validate_only
     }
 
+    fn witness(&self) -> Option<&Witness> {
+        Some(&self.1)
+    }
+
     fn decide(&self, _: &Inputs, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
-        let Self(request) = self;
+        let Self(request, _) = self;
         decided(controller::alter_client_quotas(image, &request.entries))
     }
 }

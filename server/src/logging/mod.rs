@@ -17,7 +17,7 @@ pub use self::printable::Printable;
 pub(crate) mod loggers {
     /// Decisions of the authorizer, under Kafka's name.
     pub(crate) const AUTHORIZER: &str = "kafka.authorizer.logger";
-    /// The users who start and cancel operations, the work of self-healing, and when write-behind begins and ends.
+    /// The work of self-healing, and when write-behind begins and ends.
     pub(crate) const OPERATIONS: &str = "corelane::operations";
     /// The statistics that SIGUSR1 requests. They have their own logger, so that they can be shown when ordinary info
     /// events are not.

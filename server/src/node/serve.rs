@@ -13,10 +13,10 @@ use crate::services::{log_moves, node_report, remote_report};
 use crate::shard::ShardSys;
 use crate::shard::calls::{
     AcquireShared, AlterPartition, AwaitLogs, Call, ChangeShareFeed, Charge, CheckNodes, CheckSharePartitions,
-    CloseShareFeed, DeleteLogs, DeleteRecords, DescribeQuorum, EpochEnds, GetCheckpointOffsets, Group, Join, List,
-    ListGroups, ListTransactions, LowerCheckpoints, MeasureShared, OldestShareLock, Permit, Plan, Producers, Publish,
-    Read, RecordTimes, RenewTokenKeys, Reply, ReportLogs, RunMove, Segments, ServingCall, ShareState, ShareWaits,
-    TakeStartFacts, TakeTokenKeys, Transaction, WriteCheckpoints, WriteMarkers,
+    CloseRevoked, CloseShareFeed, DeleteLogs, DeleteRecords, DescribeQuorum, EpochEnds, GetCheckpointOffsets, Group,
+    Join, List, ListGroups, ListTransactions, LowerCheckpoints, MeasureShared, OldestShareLock, Permit, Plan,
+    Producers, Publish, Read, RecordTimes, RenewTokenKeys, Reply, ReportLogs, RunMove, Segments, ServingCall,
+    ShareState, ShareWaits, TakeStartFacts, TakeTokenKeys, Transaction, WriteCheckpoints, WriteMarkers,
 };
 use crate::storage::{SegmentsItem, read};
 use crate::task_sync::{all_of, collect_paced, each_paced};
@@ -149,6 +149,7 @@ pub(super) fn serve<S: ShardSys>(
         RecentRates(_) => shard.counters.rates(&shard.sys),
         PartitionTraffic(_) => cluster::load::traffic_of_shard(shard).await,
         CloseUntrusted(_) => connections.close_untrusted().await,
+        CloseRevoked(CloseRevoked(user, hashes, asker)) => connections.close_revoked(&user, &hashes, asker).await,
         MeasureUsage(_) => Box::new(node_report::usage(services, connections.count()).await),
         FirstStoreFailure(_) => remote_report::first_failure(shard),
         RemoteReadsFail(_) => remote_report::are_reads_failing(shard),

@@ -15,6 +15,7 @@ pub(crate) mod peer;
 pub(crate) mod response;
 pub(crate) mod waiting_writes;
 pub(crate) mod wide;
+pub(crate) mod witness;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::ops::RangeInclusive;
@@ -37,6 +38,7 @@ use self::outcome::Refuse;
 pub(crate) use self::outcome::{Postponed, ServeError, response_or_close};
 use self::peer::{Origin, Peer};
 use self::response::{Piece, Response};
+use self::witness::Witness;
 
 /// The APIs whose responses grow with the state, and are charged only when they are complete. Each has another bound.
 const CHARGED_WHEN_COMPLETE: [ApiKey; 12] = [
@@ -74,6 +76,7 @@ pub(crate) struct Request {
     pub(crate) meter: Option<Rc<Meter>>,
     /// A broker has sent it in an Envelope. `peer` is then the client of that broker.
     pub(crate) is_forwarded: bool,
+    pub(crate) witness: Witness,
     /// The place of a WriteTxnMarkers, which it keeps if it is decoded again with more memory.
     pub(crate) unposted: Cell<Option<Unposted>>,
     /// Empty after [`Request::release_frame`].
@@ -128,6 +131,7 @@ impl Request {
             peer: Rc::clone(peer),
             meter: None,
             is_forwarded: false,
+            witness: Witness::default(),
             frame_bytes: body.whole().len(),
             body: body.with_memory(free_bytes, SERVED_PART_BYTES).into(),
             budget: budget.clone(),
@@ -147,6 +151,7 @@ impl Request {
             client_id: self.client_id.as_deref().map(KafkaString::copied),
             peer: Rc::clone(&self.peer),
             meter: self.meter.clone(),
+            witness: Witness::default(),
             body: Reader::new(Bytes::new()).into(),
             frame_bytes: 0,
             budget: self.budget.clone(),

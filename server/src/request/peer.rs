@@ -14,7 +14,7 @@ use corelane_core::base::{Monotonic, ShardId};
 use corelane_core::limits::{LOGIN_RENEWAL_MS_MIN, MOVE_AFTER_REQUESTS};
 use corelane_core::log::producers::in_flight::InFlightBatches;
 use corelane_core::security::Principal;
-use corelane_core::security::sasl::Mechanism;
+use corelane_core::security::sasl::{Hash, Mechanism};
 use corelane_core::telemetry::ClientSoftware;
 
 use crate::sys::{Class, Flow};
@@ -50,6 +50,8 @@ pub(crate) struct Peer {
     pub(crate) share_sessions: RefCell<Sessions>,
     /// It has fetched as a follower, and had the right to.
     pub(crate) is_follower: Cell<bool>,
+    /// It has described a group since its last reset, as tools do before each, and consumers do not.
+    pub(crate) has_described_groups: Cell<bool>,
     /// A request has found the pool full since the last fetch began.
     pub(crate) has_awaited_memory: Cell<bool>,
     /// Its request may wait for the last transaction's markers. The connection polls the handler after clearing this.
@@ -92,6 +94,7 @@ impl Peer {
             affinity: ShardAffinity::default(),
             share_sessions: RefCell::default(),
             is_follower: Cell::new(false),
+            has_described_groups: Cell::new(false),
             has_awaited_memory: Cell::new(false),
             may_wait_for_markers: Cell::new(false),
             fetch_session: Cell::new(0),
@@ -115,6 +118,14 @@ impl Peer {
 
     pub(crate) fn principal(&self) -> Arc<Principal> {
         Arc::clone(&self.principal)
+    }
+
+    /// The user and the hash of the SCRAM password by which it has logged in.
+    pub(crate) fn password(&self) -> Option<(&str, Hash)> {
+        match self.login.get()?.mechanism {
+            Mechanism::Scram(hash) if !self.principal.is_by_token => Some((&self.principal.name, hash)),
+            _ => None,
+        }
     }
 
     /// The client's software name and version, from ApiVersions.

@@ -47,6 +47,7 @@ use corelane_core::quota::{ClientLimit, Granted, Permits};
 use corelane_core::security::Principal;
 use corelane_core::security::acl::{Acl, AclFilter};
 use corelane_core::security::oauth::KeySet;
+use corelane_core::security::sasl::Hash;
 use corelane_core::typed_request::TypedRequest;
 
 use super::ShardSys;
@@ -64,6 +65,7 @@ use crate::request::marker_requests::Unposted;
 use crate::request::memory_budget::requests::RequestPool;
 use crate::request::memory_budget::responses::{Account, ResponsePool};
 use crate::request::peer::{Origin, SubscriptionId};
+use crate::request::witness::Witness;
 use crate::storage::retention::DeleteRecordsItem;
 use crate::storage::{
     AppendItem, AppendResult, CheckpointOffsets, CheckpointScope, DiskId, EpochEndItem, EpochEndResult, Freshness,
@@ -137,6 +139,14 @@ pub struct MarkerTimes {
     pub deadline: Monotonic,
     /// `None` for an operator's request.
     pub of_coordinator: Option<SendTime>,
+}
+
+/// The answer of a controller to a client's request.
+pub struct ForwardedAnswer {
+    /// With its header.
+    pub response: Bytes,
+    /// That controller has an audit log.
+    pub is_audited: bool,
 }
 
 /// Makes [`Call`], [`Reply`] and a type for each call from one table. A call's type names its reply, so a reply of
@@ -239,13 +249,13 @@ calls! { <File>
     /// Creates an internal topic unless it exists.
     CreateInternalTopic(&'static str) -> Changed<()>;
     /// Removes topics, each by name or by id. The number is the request's `timeout_ms`.
-    DeleteTopics(Vec<(Option<String>, TopicId)>, i32) -> Changed<Vec<TopicDeletion>>;
+    DeleteTopics(Vec<(Option<String>, TopicId)>, i32, Witness) -> Changed<Vec<TopicDeletion>>;
     /// Adds partitions to topics.
-    CreatePartitions(Arc<CreatePartitionsRequest>) -> Changed<Vec<TopicAnswer<()>>>;
+    CreatePartitions(Arc<CreatePartitionsRequest>, Witness) -> Changed<Vec<TopicAnswer<()>>>;
     /// Replaces all settings of resources.
-    AlterConfigs(AlterConfigsRequest) -> Changed<Vec<Result<(), ApiError>>>;
+    AlterConfigs(AlterConfigsRequest, Witness) -> Changed<Vec<Result<(), ApiError>>>;
     /// Changes single settings of resources.
-    IncrementalAlterConfigs(IncrementalAlterConfigsRequest) -> Changed<Vec<Result<(), ApiError>>>;
+    IncrementalAlterConfigs(IncrementalAlterConfigsRequest, Witness) -> Changed<Vec<Result<(), ApiError>>>;
     /// Adds access control lists.
     CreateAcls(Vec<Acl>) -> Changed<Vec<Result<(), ApiError>>>;
     /// Removes the access control lists that filters select. Returns those of each filter, up to so many bytes.
@@ -253,10 +263,10 @@ calls! { <File>
     /// Finalizes levels of features; all of them or none. The flag says that they are only validated.
     UpdateFeatures(Vec<FeatureUpdate>, bool) -> Changed<Vec<Result<(), ApiError>>>;
     /// Sets and deletes credentials of users for SCRAM.
-    AlterScramCredentials(Arc<AlterUserScramCredentialsRequest>)
+    AlterScramCredentials(Arc<AlterUserScramCredentialsRequest>, Witness)
         -> Changed<Vec<(KafkaString, Result<(), ApiError>)>>;
     /// Sets and removes quotas of clients.
-    AlterClientQuotas(AlterClientQuotasRequest) -> Changed<Vec<AlteredQuotas>>;
+    AlterClientQuotas(AlterClientQuotasRequest, Witness) -> Changed<Vec<AlteredQuotas>>;
     /// Charges a client's usage to its quota.
     Charge(ClientLimit, f64) -> Granted;
     /// Charges partition mutations of the given sizes to a quota, and returns which are permitted. The flag says
@@ -266,9 +276,9 @@ calls! { <File>
     ChangeToken(TokenChange) -> Changed<Result<DelegationTokenRecord, ErrorCode>>;
     /// Reserves a block of producer ids.
     AllocateProducerIds -> Changed<ProducerIdBlock>;
-    /// Hands a client's request, header included, to the controllers of the cluster, with the client's address. Returns
-    /// the response with its header. The flag is raised when the client has gone.
-    Forward(Bytes, IpAddr, Arc<Principal>, Arc<AtomicBool>) -> Result<Option<Bytes>, ErrorCode>;
+    /// Hands a client's request, header included, to the controllers of the cluster, with the client's address.
+    /// The flag is raised when the client has gone.
+    Forward(Bytes, IpAddr, Arc<Principal>, Arc<AtomicBool>) -> Result<Option<ForwardedAnswer>, ErrorCode>;
     /// Has the controllers change in-sync replicas.
     AlterPartition(AlterPartitionRequest) -> Changed<AlterPartitionResponse>;
     /// Has the controller of this process decide on a request of this version about brokers or partitions.
@@ -330,6 +340,9 @@ calls! { <File>
     PartitionTraffic -> Vec<(PartitionKey, Traffic)>;
     /// Closes the connections whose certificates a key rotation has retired.
     CloseUntrusted -> ();
+    /// Closes the connections of clients that have logged in by these passwords of a user, but not that of the origin.
+    /// Returns their number, and that of the followers, which stay.
+    CloseRevoked(KafkaString, Vec<Hash>, Origin) -> [usize; 2];
     /// Returns how close the shard is to its limits.
     MeasureUsage -> Box<Usage>;
     /// Whether the shard cannot read the remote store, or the list of remote segments.

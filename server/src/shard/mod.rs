@@ -10,6 +10,7 @@ pub(crate) mod listener_view;
 pub mod node_shared;
 pub(crate) mod notices;
 pub(crate) mod partitions;
+mod revoked_logins;
 pub mod share_calls;
 pub(crate) mod topology;
 

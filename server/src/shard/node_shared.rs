@@ -10,6 +10,7 @@ use corelane_coordinators::share::session::SessionDirectory;
 use corelane_core::remote::store::UploadPace;
 use corelane_core::replication::Throttles;
 
+use super::revoked_logins::RevokedLogins;
 use crate::catalog::NewestCatalog;
 use crate::request::marker_requests::MarkerRequests;
 use crate::shared_set::SharedSet;
@@ -32,6 +33,7 @@ pub struct NodeShared {
     pub(crate) upload_pace: UploadPace,
     pub(crate) share_sessions: SessionDirectory,
     pub(crate) marker_requests: MarkerRequests,
+    pub(crate) revoked_logins: RevokedLogins,
     pub(crate) change_order: Arc<ChangeOrder>,
     /// The records of coordinators are in the partitions that their ids map to. Set once, by shard 0.
     pub(crate) relocated: AtomicBool,

@@ -1,7 +1,8 @@
 //! Logging to the standard error, with levels that can change while a broker runs.
 
-use corelane_core::config::{LogLevel, LogLevels, ROOT_LOGGER};
+use corelane_core::config::{AuditConfig, LogLevel, LogLevels, ROOT_LOGGER};
 use corelane_server::logging::{LOGGERS, Logging, Printable, recent};
+use corelane_server::sys::linux::block_signals;
 use corelane_tools::support::output::note;
 use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -41,6 +42,12 @@ pub(crate) fn start() -> Logging {
         // This fails only if the subscriber is gone, when the process is exiting.
         let _ = handle.reload(with_levels(&targets, levels));
     })
+}
+
+/// Starts the audit log. Stop signals must not reach its thread.
+pub(crate) fn start_audit(config: &AuditConfig) -> std::io::Result<corelane_audit::Running> {
+    block_signals()?;
+    corelane_audit::start(config)
 }
 
 /// Keeps the last warnings and errors for `corelane bundle`.

@@ -17,7 +17,7 @@ use serde::Serialize;
 use crate::support::admin::Admin;
 use crate::support::arguments::ClusterArguments;
 use crate::support::failure::Failure;
-use crate::support::output::{OutputArguments, line, print_json, table};
+use crate::support::output::{OutputArguments, counted, line, note, print_json, table};
 use crate::support::password;
 use crate::support::random::random_bits;
 
@@ -69,6 +69,9 @@ enum Action {
         /// Only the one for this mechanism.
         #[arg(long, value_enum, value_name = "MECHANISM")]
         mechanism: Vec<Mechanism>,
+        /// Also close the connections of the clients that have logged in with them. The user may be removed already.
+        #[arg(long)]
+        disconnect: bool,
     },
 }
 
@@ -120,22 +123,69 @@ impl Users {
                 }
                 line(format!("Set the password of user {user}."))
             }
-            Action::Remove { cluster, user, mechanism } => {
+            Action::Remove { cluster, user, mechanism, disconnect } => {
                 let mut admin = cluster.admin()?;
-                let mut hashes: Vec<Hash> = mechanism.iter().map(|mechanism| mechanism.hash()).collect();
-                if hashes.is_empty() {
-                    let rows = list(&mut admin, std::slice::from_ref(user))?;
-                    let has = |hash: &Hash| rows.iter().any(|row| row.mechanism == hash.mechanism());
-                    hashes = Hash::ALL.into_iter().filter(has).collect();
+                let hashes: Vec<Hash> = mechanism.iter().map(|mechanism| mechanism.hash()).collect();
+                remove(&mut admin, user, &hashes, *disconnect)?;
+                if !disconnect {
+                    note("Its open connections stay. To close them, repeat this with --disconnect.");
+                    return Ok(());
                 }
-                for hash in hashes {
-                    alter(&mut admin, admin::delete_password(user, hash))?;
-                }
-                let what = if mechanism.is_empty() { "Removed user" } else { "Removed a password of user" };
-                line(format!("{what} {user}."))
+                close_connections(&mut admin, user, if hashes.is_empty() { &Hash::ALL } else { &hashes })
             }
         }
     }
+}
+
+/// Removes these passwords, or all.
+fn remove(admin: &mut Admin, user: &str, hashes: &[Hash], may_be_gone: bool) -> Result<(), Failure> {
+    let is_gone = |failure: &Failure| may_be_gone && failure.code() == Some(ErrorCode::RESOURCE_NOT_FOUND);
+    let what = if hashes.is_empty() { "Removed user" } else { "Removed a password of user" };
+    let mut hashes = hashes.to_vec();
+    if hashes.is_empty() {
+        let rows = list(admin, &[user.to_owned()]).or_else(|it| if is_gone(&it) { Ok(Vec::new()) } else { Err(it) })?;
+        hashes.extend(Hash::ALL.into_iter().filter(|hash| rows.iter().any(|row| row.mechanism == hash.mechanism())));
+    }
+    let mut has_removed = false;
+    for hash in hashes {
+        match alter(admin, admin::delete_password(user, hash)) {
+            Ok(()) => has_removed = true,
+            Err(failure) if is_gone(&failure) => {}
+            Err(failure) => return Err(failure),
+        }
+    }
+    line(if has_removed { format!("{what} {user}.") } else { format!("User {user} has no such password.") })
+}
+
+/// Asks every broker, also after one has failed.
+fn close_connections(admin: &mut Admin, user: &str, hashes: &[Hash]) -> Result<(), Failure> {
+    let [mut closed, mut followers] = [0_usize; 2];
+    let mut failures = Vec::new();
+    for broker in admin.brokers()? {
+        match admin.run(admin::disconnect(broker, user, hashes)).map(|it| it.responses.into_iter().next()) {
+            Ok(Some(it)) if it.error_code.is_none() => {
+                let counts = it.error_message.unwrap_or_default();
+                let count = |name| counts.split(' ').find_map(|it| it.strip_prefix(name)?.parse().ok()).unwrap_or(0);
+                closed += count("closed=");
+                followers += count("followers=");
+            }
+            Ok(Some(it)) => {
+                failures.push(format!("broker {broker}: {}", refused("", it.error_code, it.error_message.as_ref())))
+            }
+            Ok(None) => failures.push(format!("broker {broker} has not answered")),
+            Err(failure) => failures.push(format!("broker {broker}: {failure}")),
+        }
+    }
+    line(format!("Closed {}.", counted(closed, "connection")))?;
+    if followers > 0 {
+        failures.push(format!("{} fetched as followers, and stay", counted(followers, "connection")));
+    }
+    if failures.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(format!("connections of user {user} may still be open\n{}", failures.join("\n"))).remedy(
+        "Repeat the command. Only a restart closes those of followers, or those at Kafka or an older Corelane.",
+    ))
 }
 
 pub(crate) fn upsertion(

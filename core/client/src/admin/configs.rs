@@ -11,7 +11,7 @@ use super::{AdminRequest, Destination};
 
 /// Operations of IncrementalAlterConfigs.
 const SET: i8 = 0;
-const DELETE: i8 = 1;
+pub(super) const DELETE: i8 = 1;
 
 /// A setting and its new value. `None` deletes it.
 pub type ConfigChange<'a> = (&'a str, Option<String>);

@@ -2,11 +2,15 @@
 
 use std::num::NonZeroU32;
 
+use corelane_core::base::NodeId;
+use corelane_core::metadata::ConfigResourceKind;
 use corelane_core::protocol::KafkaString;
+use corelane_core::protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use corelane_core::protocol::messages::{alter_user_scram_credentials_request as scram, *};
 use corelane_core::security::acl::{Operation, PatternType, Permission, ResourceType};
 use corelane_core::security::sasl::{Hash, salt_password, salt_text};
 
+use super::configs::DELETE;
 use super::{AdminRequest, Destination};
 
 /// A request can change only one credential of a user.
@@ -37,6 +41,17 @@ pub fn set_password(user: &str, hash: Hash, password: &str, iterations: NonZeroU
         salt,
     }];
     AdminRequest::new(Destination::Any, AlterUserScramCredentialsRequest { upsertions, deletions: Vec::new() })
+}
+
+/// Closes the connections at one broker that have logged in by these passwords, which are removed.
+pub fn disconnect(broker: NodeId, user: &str, hashes: &[Hash]) -> AdminRequest<IncrementalAlterConfigsResponse> {
+    let name = |hash: &Hash| AlterableConfig { name: hash.mechanism().into(), config_operation: DELETE, value: None };
+    let resources = vec![AlterConfigsResource {
+        resource_type: ConfigResourceKind::CONNECTIONS.0,
+        resource_name: KafkaString::copied(user),
+        configs: hashes.iter().map(name).collect(),
+    }];
+    AdminRequest::new(Destination::Node(broker), IncrementalAlterConfigsRequest { resources, validate_only: false })
 }
 
 pub fn delete_password(user: &str, hash: Hash) -> CredentialChange {

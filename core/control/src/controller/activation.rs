@@ -81,6 +81,7 @@ pub fn controller_registration(
     let announced = announced.chain(config.takes_members().then(operations::feature));
     let announced = announced.chain(config.takes_members().then(queues::feature));
     let announced = announced.chain(config.takes_members().then(healing::feature));
+    let announced = announced.chain(config.takes_members().then(super::protection::feature));
     let features = controller_features().into_iter().chain(inherited).chain(announced).collect();
     controller_record(config.node_id, incarnation_id, endpoints, features).into()
 }

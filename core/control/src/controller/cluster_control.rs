@@ -134,6 +134,7 @@ impl ClusterControl {
             Request::ControllerRegistration(request) => {
                 self.warnings.extend(old_nodes::controller_warning(&request));
                 self.warnings.extend(queues::controller_warning(context.image, &request));
+                self.warnings.extend(super::protection::controller_warning(context.image, &request));
                 answer(registration::register_controller(context.image, request), Response::ControllerRegistration)
             }
         };

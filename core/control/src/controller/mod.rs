@@ -31,6 +31,7 @@ mod operations;
 mod partition_change;
 mod placement;
 mod producer_ids;
+mod protection;
 mod queues;
 mod quotas;
 mod random_stream;
@@ -59,6 +60,7 @@ pub use features::{FeatureUpdate, UpgradeType, controller_features, served_level
 pub use old_nodes::leader_refusal;
 pub use only_broker::retake_shortened;
 pub use operations::check_voters;
+pub use protection::{check_protecting_voters, protects_and_audits};
 pub use queues::check_queue_voters;
 pub use quotas::{AlteredQuotas, alter_client_quotas};
 pub use random_stream::RandomStream;

@@ -131,6 +131,19 @@ impl Exchange {
         }
     }
 
+    /// The account that this message claims, if it is the first of PLAIN or SCRAM. A token has its id for a name.
+    #[must_use]
+    pub fn claimed_name(&self, message: &[u8]) -> Option<String> {
+        match self {
+            Self::Plain => match Vec::from_iter(message.splitn(4, |byte| *byte == 0))[..] {
+                [_, name, _] => Some(String::from_utf8_lossy(name).into_owned()),
+                _ => None,
+            },
+            Self::Scram(exchange) => exchange.claimed_name(message),
+            Self::OauthBearer(_) | Self::Gssapi(_) => None,
+        }
+    }
+
     /// Takes the client's next message.
     ///
     /// # Errors

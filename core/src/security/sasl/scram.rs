@@ -169,9 +169,15 @@ impl Exchange {
     }
 
     pub(super) fn token_id(&self, message: &[u8]) -> Option<(String, Hash)> {
-        let text = std::str::from_utf8(message).ok().filter(|_| self.begun.is_none())?;
-        let first = ClientFirst::parse(text).ok().filter(|first| first.is_token)?;
-        Some((first.name, self.hash))
+        self.as_first(message).filter(|first| first.is_token).map(|first| (first.name, self.hash))
+    }
+
+    pub(super) fn claimed_name(&self, message: &[u8]) -> Option<String> {
+        self.as_first(message).map(|first| first.name)
+    }
+
+    fn as_first<'a>(&self, message: &'a [u8]) -> Option<ClientFirst<'a>> {
+        ClientFirst::parse(std::str::from_utf8(message).ok().filter(|_| self.begun.is_none())?).ok()
     }
 
     pub(super) fn step(&mut self, message: &[u8], users: &dyn Users) -> Result<Step, LoginError> {

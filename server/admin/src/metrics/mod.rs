@@ -1,5 +1,6 @@
 //! `/metrics`: what the shards have counted, in the names that existing dashboards and alerts ask for.
 
+mod audit;
 mod broker;
 mod certificates;
 mod cluster;
@@ -86,6 +87,7 @@ fn write(dialect: Dialect, reports: &Reports, broker_state: u8) -> String {
     broker::write(&mut page, reports, broker_state);
     process::write(&mut page);
     certificates::write(&mut page);
+    audit::write(&mut page);
     requests::write(&mut page, reports);
     controller::write(&mut page, reports);
     findings::write(&mut page, reports);

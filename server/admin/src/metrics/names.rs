@@ -292,6 +292,8 @@ metrics! {
         CERTIFICATE_EXPIRY: Gauge "certificate_expiry_timestamp_seconds",
             "When the certificate in use, or the first of its authorities, expires, in seconds since 1970.";
         CERTIFICATE_REFUSED: Gauge "certificate_renewal_refused", "1 while a changed store cannot be used.";
+        FAILED_LOGINS: Counter "failed_logins_total", "Logins that were refused, by SASL or at the console or registry.";
+        AUDIT_LOST: Counter "audit_lost_entries_total", "Entries that the audit log lacks, because it was slow or full.";
         LEFT_OUT: Gauge "metrics_left_out", "Items without a series here: they are too many, or not known.";
     }
 }

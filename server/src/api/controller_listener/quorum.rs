@@ -11,7 +11,7 @@ use corelane_core::protocol::{ApiError, ErrorCode, KafkaString, Request as Reque
 use corelane_core::security::acl::Operation;
 
 use super::{check_node, members, refuse};
-use crate::api::{HandlerResult, operation_log};
+use crate::api::HandlerResult;
 use crate::quorum::Quorum;
 use crate::request::Request;
 use crate::request::response::Response;
@@ -70,9 +70,6 @@ pub(in crate::api) async fn add_voter<S: ShardSys>(services: &Services<S>, reque
         return request.respond(&AddRaftVoterResponse { error_code, error_message, ..Default::default() });
     }
     let (error_code, error_message) = outcome(services.control().quorum.add_voter(&body).await);
-    if error_code.is_none() {
-        operation_log::log(request, format_args!("added voter {}", body.voter_id));
-    }
     request.respond(&AddRaftVoterResponse { error_code, error_message, ..Default::default() })
 }
 
@@ -83,9 +80,6 @@ pub(in crate::api) async fn remove_voter<S: ShardSys>(services: &Services<S>, re
         return request.respond(&RemoveRaftVoterResponse { error_code, error_message, ..Default::default() });
     }
     let (error_code, error_message) = outcome(services.control().quorum.remove_voter(&body).await);
-    if error_code.is_none() {
-        operation_log::log(request, format_args!("removed voter {}", body.voter_id));
-    }
     request.respond(&RemoveRaftVoterResponse { error_code, error_message, ..Default::default() })
 }
 

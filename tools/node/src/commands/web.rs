@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, value_parser};
 use corelane_admin::{PreparedWeb, WebOptions};
 use corelane_client::Address;
-use corelane_core::config::{ListenerSecurity, STORES, SecurityProtocol, Setting, SettingSource};
+use corelane_core::config::{AuditConfig, ListenerSecurity, STORES, SecurityProtocol, Setting, SettingSource};
 use corelane_core::metadata::check_topic_name;
 use corelane_tools::support::arguments::{ClusterArguments, read_settings};
 use corelane_tools::support::config_providers::refuse_unresolved;
@@ -103,6 +103,7 @@ impl ServerArguments {
         let https = self.https_config.as_deref().map(read_https_config).transpose()?;
         let web = listen(PreparedWeb::new(WebOptions { mechanisms, https, ..options })?, None, PASSWORD_VARIABLE)?;
         corelane_admin::watch_stores()?;
+        let _audit = corelane_audit::start(&AuditConfig::default())?;
         writeln!(std::io::stdout().lock(), "ready: {}", web.locations())?;
         web.serve(cluster, None);
         stop.forever().next();

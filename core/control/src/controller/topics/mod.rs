@@ -282,7 +282,7 @@ fn deletion(image: &MetadataImage, topic: &Topic, named_too: &BTreeSet<TopicId>)
     let outcome = if named_too.contains(&topic.id) {
         Err(ApiError::new(ErrorCode::INVALID_REQUEST, "the request names this topic by its name and by its id"))
     } else {
-        tiering::check_deletion(image, &topic.name)
+        super::protection::check_deletion(image, &topic.name).and_then(|()| tiering::check_deletion(image, &topic.name))
     };
     TopicDeletion { name: Some(topic.name.to_string()), id: topic.id, outcome }
 }

@@ -25,6 +25,7 @@ use self::restart::Program;
 use crate::container::output::{kafka_ready_lines, to_properties};
 use crate::container::{Container, notice_of_loopback};
 use crate::forming::{FirstJoin, Forming, Joining, Startup, allow_rotations, first_start, needs_scram_user};
+use crate::logging::start_audit;
 use crate::protection::{Protection, safeguards};
 
 mod cores;
@@ -143,6 +144,7 @@ impl Start {
         notices.extend(notice_of_loopback(config).filter(|_| !self.from_environment));
         let web = config.web.clone().map(|web| OwnWeb::prepare(config, web, &mut notices)).transpose()?;
         protection.compare(safeguards::of(config, web.as_ref().is_some_and(|web| web.has_users)));
+        config.audit().file.as_deref().map_or(Ok(()), corelane_audit::check_file)?;
         let allowed =
             allowed_cores().map_err(|error| Failure::new(format!("the cores cannot be looked up: {error}")))?;
         let cores = self.shard_cores(config, &allowed, &mut notices)?;
@@ -182,6 +184,7 @@ impl Start {
         ready_file: Option<&ReadyFile>,
     ) -> Result<(), Failure> {
         hang_up::stop_at_hang_up()?;
+        let _audit = start_audit(&config.audit())?;
         store.map(store::start).transpose()?;
         let has_taken_port = self.dev.is_on && ports::is_any_taken(&config);
         // Start HTTP before the logs are opened, so that a long recovery does not look like a stuck broker.

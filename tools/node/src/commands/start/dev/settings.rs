@@ -39,6 +39,10 @@ pub(super) fn read(
     settings.extend(quick_rebalances(&given));
     // All rings of a user count against one limit on locked memory, which a few dozen brokers would exhaust.
     settings.push(default("corelane.io.engine", "epoll"));
+    // A test runner may never read the standard error, and a full pipe would hold the shard at its next warning.
+    if find(&given, &["corelane.audit.file"]).is_none() {
+        settings.push(default("corelane.audit.enable", "false"));
+    }
     settings.extend(given);
     let (config, others) = configure(&settings)?;
     Ok((config, [notices, others].concat()))
