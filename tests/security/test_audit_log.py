@@ -6,7 +6,6 @@
 import base64
 import hashlib
 import hmac
-import itertools
 import os
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -202,6 +201,7 @@ def test_disconnect_closes_only_the_connections_of_the_removed_password(node):
     await_entry(node.log, action="disconnect user", resource="carol", new="closed=4 followers=0", user="User:alice")
     assert [session.call("ApiVersions", 0).error for session in others] == [0, 0]
 
+    assert "Check the name" in node.run("users remove carlo --disconnect", status=1).stderr
     late = scram_session(node, "dave", 256, before_proof=lambda: node.run("users remove dave --disconnect"))
     late.expect_close()
     others[1].expect_close()
@@ -230,7 +230,7 @@ def overflow(broker, admin_port):
     """Changes settings until entries are lost, and returns the number of changes. The broker serves all the while."""
     create_topic(broker, "t")
     with Connection(broker.address) as connection, Session(broker.address) as session:
-        for count in itertools.count(1):
+        for count in range(1, 100):
             replicas = ",".join(f"{count}:{number}" for number in range(500))
             keys = [f"{role}.replication.throttled.replicas" for role in ("leader", "follower")]
             configs = [{"name": key, "operation": 0, "value": replicas} for key in keys]
@@ -240,7 +240,7 @@ def overflow(broker, admin_port):
             assert session.produce("t", small(b"served")).error == 0
             if scraped(admin_port)[LOST]:
                 return 200 * count
-            assert count < 100, "the memory of the audit log has no bound"
+    raise AssertionError("the memory of the audit log has no bound")
 
 
 @pytest.mark.parametrize("fault", ["full disk", "unread pipe"])

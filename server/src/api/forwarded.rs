@@ -85,8 +85,11 @@ async fn forward<S: ShardSys>(shard: &Shard<S>, request: &Request, frame: Bytes)
             call.await
         }
     };
-    let Some(ForwardedAnswer { response, is_audited }) = answered? else { return Ok(None) };
-    request.witness.note(|facts| facts.is_delegated = is_audited);
+    let Some(ForwardedAnswer { response, is_audited, is_repeated }) = answered? else { return Ok(None) };
+    request.witness.note(|facts| {
+        facts.is_delegated = is_audited;
+        facts.is_repeated = is_repeated;
+    });
     Ok(Some(response))
 }
 

@@ -6,6 +6,7 @@ use std::path::Path;
 use corelane_audit::Entry;
 use corelane_core::base::PartitionIndex;
 use corelane_core::limits::{PREFERRED_DIRECTORIES_MAX, TOPIC_NAME_BYTES_MAX};
+use corelane_core::metadata::quoted;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
@@ -90,9 +91,10 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
                     Some((target, _)) => outcome(&topic.name, PartitionIndex(*index), target, &mut verb).await,
                 };
                 let old = source.map(|it| directories[it].path.to_string_lossy());
-                let mut entry = Entry::new("move replica", &topic.name)
-                    .key(&index.to_string())
-                    .values(old.as_deref(), Some(&directory.path));
+                let mut entry = Entry::new("move replica", &topic.name).key(&index.to_string()).values(
+                    old.as_deref(),
+                    Some(if target.is_some() { &directory.path } else { quoted(&directory.path) }),
+                );
                 if let Some(verb) = verb {
                     entry =
                         entry.summary(&format!("{verb} the move between data directories of {}-{index}", topic.name));

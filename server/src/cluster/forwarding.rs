@@ -44,12 +44,18 @@ impl<S: ShardSys> Forwarding<S> {
 
     /// Must run to its end, as the calls of other shards do. It would otherwise lose its channel. Returns `None` if
     /// the request is not repeated.
-    async fn call(&self, envelope: &EnvelopeRequest, is_orphan: &AtomicBool) -> io::Result<Option<EnvelopeResponse>> {
+    async fn call(
+        &self,
+        envelope: &EnvelopeRequest,
+        is_orphan: &AtomicBool,
+        is_repeated: &Cell<bool>,
+    ) -> io::Result<Option<EnvelopeResponse>> {
         let sys = &self.sys;
         let deadline = sys.now().plus_ms(FORWARDED_MS_MAX);
         let may_repeat = Cell::new(envelope.request_data.len() <= FORWARDED_AGAIN_BYTES_MAX);
         let is_abandoned = Cell::new(false);
         let go_on = |failed: Option<Sent>| {
+            is_repeated.update(|was| was || failed.is_some());
             let is_suspect = |sent: Sent| sent.was_cut_off || sys.now() > sent.at.plus_ms(FORWARDED_HOLD_MS_MAX);
             if failed.is_some_and(is_suspect) && !may_repeat.replace(false) {
                 is_abandoned.set(true);
@@ -98,7 +104,8 @@ impl<S: ShardSys> Cluster<S> {
         };
         let request_principal = Some(principal.to_bytes().map_err(|_| ErrorCode::INVALID_REQUEST)?);
         let envelope = EnvelopeRequest { request_data, request_principal, client_host_address };
-        let answered = self.forwarding.call(&envelope, &is_orphan).await;
+        let is_repeated = Cell::new(false);
+        let answered = self.forwarding.call(&envelope, &is_orphan, &is_repeated).await;
         let response = answered.map_err(|error| {
             tracing::warn!(%error, "a client's request could not be handed to the controllers");
             ErrorCode::REQUEST_TIMED_OUT
@@ -111,6 +118,7 @@ impl<S: ShardSys> Cluster<S> {
         Ok(Some(ForwardedAnswer {
             response: response.response_data.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?,
             is_audited,
+            is_repeated: is_repeated.get(),
         }))
     }
 

@@ -52,7 +52,7 @@ async fn follow<S: ShardSys>(connections: Rc<Connections<S>>, perform: &'static 
     let mut retry_at = None;
     while !shard.stopping.get() {
         let image = control.quorum.committed();
-        let Some(duty) = image.operations().key_duty(id) else {
+        let Some(duty) = image.operations().key_duty(id).filter(|_| !shard.is_removed_in(&image)) else {
             drop(image);
             control.quorum.published.next().await;
             continue;

@@ -15,8 +15,16 @@ pub(crate) struct Facts {
     pub(crate) image: Option<Arc<MetadataImage>>,
     /// A controller has answered the forwarded request, and has its entries.
     pub(crate) is_delegated: bool,
+    /// An earlier attempt has reached a controller, and has got no result.
+    pub(crate) is_repeated: bool,
     /// In the order of the request.
     pub(crate) resources: Vec<Resource>,
+}
+
+impl Facts {
+    pub(crate) fn is_left_to_controller(&self) -> bool {
+        self.is_delegated && !self.is_repeated
+    }
 }
 
 #[derive(Debug)]

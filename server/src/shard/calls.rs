@@ -147,6 +147,8 @@ pub struct ForwardedAnswer {
     pub response: Bytes,
     /// That controller has an audit log.
     pub is_audited: bool,
+    /// An earlier attempt may have had its effect.
+    pub is_repeated: bool,
 }
 
 /// Makes [`Call`], [`Reply`] and a type for each call from one table. A call's type names its reply, so a reply of

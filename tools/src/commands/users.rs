@@ -126,19 +126,24 @@ impl Users {
             Action::Remove { cluster, user, mechanism, disconnect } => {
                 let mut admin = cluster.admin()?;
                 let hashes: Vec<Hash> = mechanism.iter().map(|mechanism| mechanism.hash()).collect();
-                remove(&mut admin, user, &hashes, *disconnect)?;
+                let has_removed = remove(&mut admin, user, &hashes, *disconnect)?;
                 if !disconnect {
                     note("Its open connections stay. To close them, repeat this with --disconnect.");
                     return Ok(());
                 }
-                close_connections(&mut admin, user, if hashes.is_empty() { &Hash::ALL } else { &hashes })
+                let closed = close_connections(&mut admin, user, if hashes.is_empty() { &Hash::ALL } else { &hashes })?;
+                if has_removed || closed > 0 {
+                    return Ok(());
+                }
+                Err(Failure::new(format!("user {user} has no such password, and no connection by one"))
+                    .remedy("Check the name with `corelane users list`."))
             }
         }
     }
 }
 
-/// Removes these passwords, or all.
-fn remove(admin: &mut Admin, user: &str, hashes: &[Hash], may_be_gone: bool) -> Result<(), Failure> {
+/// Removes these passwords, or all. Returns whether there were any.
+fn remove(admin: &mut Admin, user: &str, hashes: &[Hash], may_be_gone: bool) -> Result<bool, Failure> {
     let is_gone = |failure: &Failure| may_be_gone && failure.code() == Some(ErrorCode::RESOURCE_NOT_FOUND);
     let what = if hashes.is_empty() { "Removed user" } else { "Removed a password of user" };
     let mut hashes = hashes.to_vec();
@@ -154,11 +159,14 @@ fn remove(admin: &mut Admin, user: &str, hashes: &[Hash], may_be_gone: bool) -> 
             Err(failure) => return Err(failure),
         }
     }
-    line(if has_removed { format!("{what} {user}.") } else { format!("User {user} has no such password.") })
+    if has_removed {
+        line(format!("{what} {user}."))?;
+    }
+    Ok(has_removed)
 }
 
 /// Asks every broker, also after one has failed.
-fn close_connections(admin: &mut Admin, user: &str, hashes: &[Hash]) -> Result<(), Failure> {
+fn close_connections(admin: &mut Admin, user: &str, hashes: &[Hash]) -> Result<usize, Failure> {
     let [mut closed, mut followers] = [0_usize; 2];
     let mut failures = Vec::new();
     for broker in admin.brokers()? {
@@ -181,7 +189,7 @@ fn close_connections(admin: &mut Admin, user: &str, hashes: &[Hash]) -> Result<(
         failures.push(format!("{} fetched as followers, and stay", counted(followers, "connection")));
     }
     if failures.is_empty() {
-        return Ok(());
+        return Ok(closed);
     }
     Err(Failure::new(format!("connections of user {user} may still be open\n{}", failures.join("\n"))).remedy(
         "Repeat the command. Only a restart closes those of followers, or those at Kafka or an older Corelane.",

@@ -10,7 +10,7 @@ use corelane_core::protocol::messages::{
 };
 use corelane_core::protocol::wire::DecodeError;
 
-use super::{Codes, Exchange, code_of, partition_name};
+use super::{Codes, Exchange, code_of, part, partition_name};
 
 fn list(brokers: impl Iterator<Item = i32>) -> String {
     Vec::from_iter(brokers.map(|id| id.to_string())).join(",")
@@ -49,7 +49,7 @@ pub(super) fn reassign(exchange: &Exchange) -> Result<(), DecodeError> {
     let codes = response
         .responses
         .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|it| ((&*topic.name, it.partition_index), it.error_code)));
+        .flat_map(|topic| topic.partitions.iter().map(|it| (part(&topic.name, it.partition_index), it.error_code)));
     let codes: Codes<'_> = codes.collect_map();
     for topic in &request.topics {
         for wanted in &topic.partitions {

@@ -4,7 +4,7 @@
 //! a broker only passes on.
 //!
 //! The node that decides has the entry. In an Envelope, the peer is the client of the broker that has forwarded it.
-//! That broker has the entry instead if its controller has no audit log, or has not answered.
+//! That broker has the entry instead if its controller has no audit log, or if an attempt got no answer.
 
 mod access;
 mod cluster;
@@ -136,7 +136,7 @@ pub(super) fn serve<S: ShardSys>(
         exchange.offsets = offsets;
         exchange.facts = witness.take();
         let sys = &services.shard.sys;
-        if exchange.facts.is_delegated && !exchange.facts.resources.iter().any(|it| it.is_local) {
+        if exchange.facts.is_left_to_controller() && !exchange.facts.resources.iter().any(|it| it.is_local) {
             return response;
         }
         let bytes = exchange.body.whole().len() + exchange.response.iter().map(Bytes::len).sum::<usize>();
@@ -200,16 +200,26 @@ impl Exchange {
     }
 
     fn record(&self, entry: Entry, code: Option<ErrorCode>) {
-        record(&self.actor, entry, code.filter(|_| !self.response.is_empty()));
+        let code = code.filter(|_| !self.response.is_empty());
+        match code {
+            Some(ErrorCode::NONE) if self.facts.is_delegated => {}
+            // The first attempt may have made the change, so that the second one fails.
+            Some(code) if self.facts.is_repeated && !code.is_none() => record(&self.actor, entry, None),
+            _ => record(&self.actor, entry, code),
+        }
     }
 }
 
 /// The code of one part, unless the whole request has failed.
 fn code_of(whole: ErrorCode, codes: &Codes<'_>, name: &str, partition: i32) -> Option<ErrorCode> {
-    if whole.is_none() { codes.get(&(name, partition)).copied() } else { Some(whole) }
+    if whole.is_none() { codes.get(&part(name, partition)).copied() } else { Some(whole) }
 }
 
-/// The name of a partition. A client may repeat a topic's name of 32 KB for each.
+/// The key of a partition in a map. One name of 32 KB may stand for many partitions, and no valid one is cut.
+fn part(topic: &str, index: i32) -> (&str, i32) {
+    (quoted(topic), index)
+}
+
 fn partition_name(topic: &str, index: i32) -> String {
     format!("{}-{index}", quoted(topic))
 }

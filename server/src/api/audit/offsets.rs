@@ -18,7 +18,7 @@ use corelane_core::protocol::wire::DecodeError;
 use corelane_core::protocol::{ApiKey, ErrorCode};
 use corelane_core::security::acl::ResourceType;
 
-use super::{Codes, Exchange, code_of, partition_name};
+use super::{Codes, Exchange, code_of, part, partition_name};
 use crate::api::coordinator;
 use crate::request::Request;
 use crate::services::Services;
@@ -63,13 +63,12 @@ fn record_offsets(
     group: &str,
     partitions: &mut dyn Iterator<Item = (&str, i32, Option<i64>, Option<ErrorCode>)>,
 ) {
-    let before = exchange
-        .offsets
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|it| ((&*topic.name, it.partition_index), it.committed_offset)));
+    let before = exchange.offsets.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|it| (part(&topic.name, it.partition_index), it.committed_offset))
+    });
     let before = before.collect_map();
     for (topic, index, new, code) in partitions {
-        let [old, new] = [before.get(&(topic, index)).copied(), new].map(|it| it.map(|offset| offset.to_string()));
+        let [old, new] = [before.get(&part(topic, index)).copied(), new].map(|it| it.map(|offset| offset.to_string()));
         let entry = Entry::new(action, group).key(&partition_name(topic, index));
         exchange.record(entry.values(old.as_deref(), new.as_deref()), code);
     }
@@ -79,13 +78,13 @@ pub(super) fn reset(exchange: &Exchange) -> Result<(), DecodeError> {
     let (request, response) = exchange.decode::<OffsetCommitRequest>()?;
     // A version has either names or ids.
     let codes = response.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|it| ((&*topic.name, topic.topic_id, it.partition_index), it.error_code))
+        topic.partitions.iter().map(|it| ((part(&topic.name, it.partition_index), topic.topic_id), it.error_code))
     });
     let codes = &codes.collect_map();
     let mut partitions = request.topics.iter().flat_map(|topic| {
         let name = exchange.before().topic_by_id(topic.topic_id).map_or(&*topic.name, |it| &it.name);
         topic.partitions.iter().map(move |it| {
-            let code = codes.get(&(&*topic.name, topic.topic_id, it.partition_index)).copied();
+            let code = codes.get(&(part(&topic.name, it.partition_index), topic.topic_id)).copied();
             (name, it.partition_index, Some(it.committed_offset), code)
         })
     });
@@ -98,7 +97,7 @@ pub(super) fn delete(exchange: &Exchange) -> Result<(), DecodeError> {
     let codes = response
         .topics
         .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|it| ((&*topic.name, it.partition_index), it.error_code)));
+        .flat_map(|topic| topic.partitions.iter().map(|it| (part(&topic.name, it.partition_index), it.error_code)));
     let codes: Codes<'_> = codes.collect_map();
     let named =
         request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (&*topic.name, it.partition_index)));
@@ -119,10 +118,9 @@ pub(super) fn delete_groups(exchange: &Exchange) -> Result<(), DecodeError> {
 
 pub(super) fn reset_shared(exchange: &Exchange) -> Result<(), DecodeError> {
     let (request, response) = exchange.decode::<AlterShareGroupOffsetsRequest>()?;
-    let codes = response
-        .responses
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|it| ((&*topic.topic_name, it.partition_index), it.error_code)));
+    let codes = response.responses.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|it| (part(&topic.topic_name, it.partition_index), it.error_code))
+    });
     let codes: Codes<'_> = codes.collect_map();
     let named = request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (&*topic.topic_name, it)));
     let mut partitions = named.map(|(topic, it)| {
@@ -135,7 +133,7 @@ pub(super) fn reset_shared(exchange: &Exchange) -> Result<(), DecodeError> {
 
 pub(super) fn delete_shared(exchange: &Exchange) -> Result<(), DecodeError> {
     let (request, response) = exchange.decode::<DeleteShareGroupOffsetsRequest>()?;
-    let codes: Codes<'_> = response.responses.iter().map(|it| ((&*it.topic_name, 0), it.error_code)).collect_map();
+    let codes: Codes<'_> = response.responses.iter().map(|it| (part(&it.topic_name, 0), it.error_code)).collect_map();
     for topic in &request.topics {
         let entry = Entry::new("delete offset", &request.group_id).key(&topic.topic_name);
         exchange.record(entry, code_of(response.error_code, &codes, &topic.topic_name, 0));

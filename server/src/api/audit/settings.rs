@@ -28,19 +28,21 @@ struct Altered<'a> {
     name: &'a str,
     old: Option<&'a ConfigOverrides>,
     code: Option<ErrorCode>,
+    is_local: bool,
 }
 
 impl<'a> Altered<'a> {
     /// `None` if the controller has its entries.
     fn new(exchange: &'a Exchange, index: usize, kind: i8, name: &'a str, code: Option<ErrorCode>) -> Option<Self> {
         let known = exchange.facts.resources.get(index);
-        if exchange.facts.is_delegated && !known.is_some_and(|it| it.is_local) {
+        let is_local = known.is_some_and(|it| it.is_local);
+        if exchange.facts.is_left_to_controller() && !is_local {
             return None;
         }
         let kind = ConfigResourceKind(kind);
         let name = known.map_or(name, |it| &it.name);
         let old = exchange.before().config(&ConfigResource { kind, name: name.to_owned() }).map(|it| &**it);
-        Some(Self { exchange, kind, name, old, code })
+        Some(Self { exchange, kind, name, old, code, is_local })
     }
 
     fn old(&self, key: &str) -> Option<Cow<'a, str>> {
@@ -82,7 +84,11 @@ impl<'a> Altered<'a> {
         {
             entry = entry.summary(&summary);
         }
-        self.exchange.record(entry, self.code);
+        if self.is_local {
+            super::record(&self.exchange.actor, entry, self.code);
+        } else {
+            self.exchange.record(entry, self.code);
+        }
     }
 }
 

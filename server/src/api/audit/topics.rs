@@ -11,7 +11,7 @@ use corelane_core::protocol::messages::{
 use corelane_core::protocol::wire::DecodeError;
 
 use super::settings::shown;
-use super::{Exchange, partition_name};
+use super::{Exchange, part, partition_name};
 
 /// `name=value` for each, behind `first`.
 fn with_settings<'a>(first: String, settings: impl Iterator<Item = (&'a str, &'a str)>) -> String {
@@ -74,12 +74,12 @@ pub(super) fn grow(exchange: &Exchange) -> Result<(), DecodeError> {
 pub(super) fn delete_records(exchange: &Exchange) -> Result<(), DecodeError> {
     let (request, response) = exchange.decode::<DeleteRecordsRequest>()?;
     let results = response.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|it| ((&*topic.name, it.partition_index), (it.error_code, it.low_watermark.0)))
+        topic.partitions.iter().map(|it| (part(&topic.name, it.partition_index), (it.error_code, it.low_watermark.0)))
     });
     let results = results.collect_map();
     for topic in &request.topics {
         for partition in &topic.partitions {
-            let result = results.get(&(&*topic.name, partition.partition_index));
+            let result = results.get(&part(&topic.name, partition.partition_index));
             let start = if let Some((ErrorCode::NONE, start)) = result { *start } else { partition.offset };
             let entry = Entry::new("delete records", &topic.name).key(&partition.partition_index.to_string());
             exchange.record(entry.values(None, Some(&start.to_string())), result.map(|(code, _)| *code));
