@@ -182,9 +182,11 @@ mod tests {
     fn the_oldest_file_goes_and_no_line_is_split() {
         let folder = tempfile::tempdir().unwrap();
         let mut file = file_in(folder.path());
-        for line in ["a\n", "b\n", "c\n", "d\n", "longer\n", "e\n"] {
+        for line in ["a\n", "b\n", "c\n", "d\n", "longer\n"] {
             file.append(line.as_bytes()).unwrap();
         }
+        assert_eq!(contents(folder.path()), ["", "a\nb\n", "c\nd\n", "longer\n"]);
+        file.append(b"e\n").unwrap();
         assert_eq!(contents(folder.path()), ["", "c\nd\n", "longer\n", "e\n"]);
     }
 
