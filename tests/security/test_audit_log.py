@@ -202,9 +202,16 @@ def test_disconnect_closes_only_the_connections_of_the_removed_password(node):
     assert [session.call("ApiVersions", 0).error for session in others] == [0, 0]
 
     assert "Check the name" in node.run("users remove carlo --disconnect", status=1).stderr
-    late = scram_session(node, "dave", 256, before_proof=lambda: node.run("users remove dave --disconnect"))
-    late.expect_close()
+    follower = scram_session(node, "dave", 512)
+    node.run("acls add --allow-principal User:dave --operation ClusterAction --cluster")
+    follower.call("Fetch", 12, replica_id=2, max_wait_ms=0, topics=[])
+    stays = node.run("users remove dave --mechanism SCRAM-SHA-512 --disconnect", status=1)
+    assert "1 connection fetched as followers" in stays.stderr and follower.call("ApiVersions", 0).error == 0
     others[1].expect_close()
+
+    of_dave = "users remove dave --mechanism SCRAM-SHA-256 --disconnect"
+    late = scram_session(node, "dave", 256, before_proof=lambda: node.run(of_dave))
+    late.expect_close()
     assert others[0].call("ApiVersions", 0).error == 0
 
 
@@ -276,6 +283,18 @@ def test_a_log_that_takes_nothing_holds_no_request_and_its_gap_is_marked(brokers
     if fault == "full disk":
         assert len(entries(copy, action="create topic")) == 101
     broker.stop()
+
+
+def test_entries_leave_room_in_an_unread_pipe_for_the_warnings_of_a_shard(brokers, tmp_path):
+    os.mkfifo(tmp_path / "pipe")
+    broker = brokers.create("corelane-1")
+    broker.before = ["sh", "-c", 'exec "$@" 2<>"$0"', tmp_path / "pipe"]
+    create_topic(broker.start(), "t")
+    with Connection(broker.address) as connection:
+        for _ in range(1_000):
+            assert alter(connection, LOGGER, "1", {"root": "WARN"}) == 0
+        # This setting has no effect, which the shard logs.
+        assert alter(connection, TOPIC, "t", {"preallocate": "true"}) == 0
 
 
 def test_a_start_refuses_a_file_that_it_cannot_use(brokers, tmp_path):

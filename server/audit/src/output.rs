@@ -6,10 +6,18 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::Duration;
 
 use corelane_core::config::AuditConfig;
+use rustix::fs::{FileType, fstat};
+use rustix::io::ioctl_fionread;
 
 use crate::entry::{GAP, Line};
+
+/// A quarter of a usual pipe.
+const UNREAD_BYTES_MAX: u64 = 16 * 1024;
+const READER_PAUSE: Duration = Duration::from_millis(5);
 
 pub(crate) enum Output {
     StandardError {
@@ -30,6 +38,7 @@ impl Output {
     pub(crate) fn write(&mut self, line: &Line) -> io::Result<()> {
         match self {
             Self::StandardError { is_torn } => {
+                await_reader();
                 let text = format!("{}{}", if *is_torn { "\n" } else { "" }, line.to_text());
                 let written = io::stderr().write_all(text.as_bytes());
                 *is_torn = written.is_err();
@@ -54,6 +63,14 @@ impl Output {
         let Self::File(file) = self else { return 0 };
         file.close();
         std::mem::take(&mut file.doubtful_lines)
+    }
+}
+
+/// Shards write their warnings themselves, and would wait for a pipe that entries have filled.
+fn await_reader() {
+    let is_pipe = || fstat(io::stderr()).is_ok_and(|it| FileType::from_raw_mode(it.st_mode) == FileType::Fifo);
+    while ioctl_fionread(io::stderr()).is_ok_and(|bytes| bytes > UNREAD_BYTES_MAX) && is_pipe() {
+        thread::sleep(READER_PAUSE);
     }
 }
 
