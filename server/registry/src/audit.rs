@@ -57,7 +57,6 @@ fn describe(before: &State, record: &Record) -> Option<Entry> {
         Key::Config { .. } => of_settings("alter schema setting"),
         Key::Mode { .. } => of_settings("alter schema mode"),
         Key::DeleteSubject { .. } if value.is_some() => entry("delete subject"),
-        Key::ClearSubject { .. } if value.is_some() => entry("clear subject"),
         Key::DeleteSubject { .. } | Key::ClearSubject { .. } | Key::Noop {} => return None,
     })
 }
